@@ -86,6 +86,10 @@ labels! {
     PLACEMENT = "MEROS_PLACEMENT", [App];
     /// The same for `disruptionBudget`.
     DISRUPTION_BUDGET = "MEROS_DISRUPTION_BUDGET", [App];
+    /// The same for `routes`.
+    ROUTES = "MEROS_ROUTES", [App];
+    /// The same for `autoscale`.
+    AUTOSCALE = "MEROS_AUTOSCALE", [App];
     /// Of an app or job: the service of a Compose file that it was made from.
     COMPOSE_SERVICE = "MEROS_COMPOSE_SERVICE", [App, Job];
     /// Of such an app or job: whose defaults it has, `compose` or `swarm`.
@@ -101,6 +105,8 @@ labels! {
     REPORTS_READINESS = "MEROS_REPORTS_READINESS", [];
     /// Of DiscoveryInfo: the task's number among the instances of an ordered app.
     INSTANCE_NUMBER = "MEROS_INSTANCE_NUMBER", [];
+    /// Of DiscoveryInfo: the revision of its app, by which gateways tell a canary from other instances.
+    REVISION = "MEROS_REVISION", [];
     /// Of FrameworkInfo: the features of the extension that it wants, separated by commas.
     EXTENSIONS = "MEROS_EXTENSIONS", [];
 }

@@ -40,6 +40,8 @@ impl RunningTask<'_> {
         endpoint.aliases = aliases.and_then(Result::ok).unwrap_or_default();
         let number = discovery.and_then(|it| label(&it.labels, labels::INSTANCE_NUMBER));
         endpoint.number = number.and_then(|it| it.parse().ok());
+        let revision = discovery.and_then(|it| label(&it.labels, labels::REVISION));
+        endpoint.revision = revision.unwrap_or_default().to_owned();
 
         // Some executors report the host's address for a task in the host's network.
         let addresses = self.networks().flat_map(|it| &it.ip_addresses).map(|it| it.ip_address());

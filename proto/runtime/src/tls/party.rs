@@ -11,10 +11,13 @@ pub enum Party {
     Marathon,
     /// The same for the batch framework.
     Batch,
+    /// May read all routes, with the keys of their certificates.
+    Gateway,
 }
 
 impl Party {
-    pub(super) const ALL: [Self; 4] = [Self::Master, Self::Agent, Self::Marathon, Self::Batch];
+    pub(super) const ALL: [Self; 5] =
+        [Self::Master, Self::Agent, Self::Marathon, Self::Batch, Self::Gateway];
 
     /// The name in tokens and messages.
     pub fn as_str(self) -> &'static str {
@@ -23,6 +26,7 @@ impl Party {
             Self::Agent => "agent",
             Self::Marathon => "marathon",
             Self::Batch => "batch",
+            Self::Gateway => "gateway",
         }
     }
 
@@ -37,6 +41,7 @@ impl Party {
             Self::Agent => "agent.meros",
             Self::Marathon => "marathon.meros",
             Self::Batch => "batch.meros",
+            Self::Gateway => "gateway.meros",
         }
     }
 
@@ -44,7 +49,7 @@ impl Party {
     pub fn token(self) -> Self {
         match self {
             Self::Agent => Self::Agent,
-            Self::Master | Self::Marathon | Self::Batch => Self::Master,
+            Self::Master | Self::Marathon | Self::Batch | Self::Gateway => Self::Master,
         }
     }
 
