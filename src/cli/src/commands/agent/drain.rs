@@ -72,9 +72,11 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         return Err(Failure::new("with --move-volumes, --gone has to wait: leave out --no-wait"));
     }
     // An agent has to outlast its tasks if it sends or detaches their volumes.
-    let attached = volume::attached_to(&master, &agent.id).await;
-    let is_gone_at_once =
-        flags.gone && !flags.move_volumes && (attached.is_empty() || flags.no_wait);
+    let attached = match flags.gone && !flags.no_wait {
+        true => volume::attached_to(&master, &agent.id).await?,
+        false => Vec::new(),
+    };
+    let is_gone_at_once = flags.gone && !flags.move_volumes && attached.is_empty();
     if flags.gone && !flags.move_volumes {
         confirm_data_loss(&master, &agent, flags.which.confirmation).await?;
     }

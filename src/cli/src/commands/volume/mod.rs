@@ -15,6 +15,7 @@ use meros_draft::units;
 use meros_objects::kinds::volume::{Status, Storage, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{DEFAULT_NAMESPACE, Object, Spec};
+use meros_sdk::http::StatusCode;
 use serde_json::json;
 
 use super::objects::{Objects, Place};
@@ -150,10 +151,14 @@ pub(super) async fn on_agent(master: &Api, agent: &str) -> Vec<String> {
 }
 
 /// The volumes that an agent has to detach before another one gets them.
-pub(super) async fn attached_to(master: &Api, agent: &str) -> Vec<Object> {
-    let mut all: Vec<Object> = master.get("/objects/volumes").await.unwrap_or_default();
+pub(super) async fn attached_to(master: &Api, agent: &str) -> Result<Vec<Object>, Failure> {
+    let mut all: Vec<Object> = match master.get("/objects/volumes").await {
+        // A master before 0.3.0.
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Vec::new(),
+        answer => answer?,
+    };
     all.retain(|it| it.volume_status().movable && is_claimed_by(it, agent));
-    all
+    Ok(all)
 }
 
 pub(super) async fn until_released(
