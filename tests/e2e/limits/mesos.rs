@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use meros_proto::state::change::Action;
+use meros_proto::state::state_store_client::StateStoreClient;
+use meros_proto::state::{Change, CommitRequest, Delete};
 use meros_sdk::state::{Masters, Transaction};
 use prost::encoding::encode_varint;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tonic::transport::Endpoint;
 
 use super::{Input, Meter, capped, input, many};
 use crate::cluster::{Role, Roles};
@@ -168,9 +172,15 @@ async fn the_state_store_refuses_transactions_past_its_limits_and_shows_its_hist
     let home = Home::new();
     let master = master(&home, "master").await;
     let store = Masters::new(&[master.address()], "limits", None).expect("an address");
+    store.commit(Transaction::new().delete("a")).await.expect("the store has a leader");
     let meter = Meter::start(&master);
-    let crowd = (0..600_000).fold(Transaction::new(), |all, _| all.delete("a"));
-    let error = store.commit(crowd).await.expect_err("it has too many changes").to_string();
+    // Not with the SDK: on a busy machine, encoding this takes longer than it waits for an answer.
+    let channel = Endpoint::from_shared(format!("http://{}", master.address())).expect("a URL");
+    let change = Change { key: "a".into(), expect: None, action: Some(Action::Delete(Delete {})) };
+    let changes = vec![change; 600_000];
+    let crowd = CommitRequest { namespace: "limits".into(), changes, ..Default::default() };
+    let answer = StateStoreClient::new(channel.connect_lazy()).commit(crowd).await;
+    let error = answer.expect_err("it has too many changes").to_string();
     assert!(error.contains("more than 16384 fields"), "{error}");
     meter.check(&master, 0, "600,000 changes");
 
