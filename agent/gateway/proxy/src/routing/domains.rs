@@ -1,0 +1,140 @@
+//! Finds the rule for a host and a path.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::{Rule, path};
+
+#[derive(Default)]
+pub(crate) struct Domains {
+    exact: HashMap<Box<str>, Domain>,
+    /// Without `*.`.
+    wildcards: HashMap<Box<str>, Domain>,
+}
+
+pub(crate) struct Match<'a> {
+    pub(crate) rule: &'a Arc<Rule>,
+    pub(crate) is_allowed: bool,
+}
+
+#[derive(Default)]
+struct Domain {
+    /// In the order of [`compare`], so that a lookup is one search for each length of prefix.
+    entries: Vec<Entry>,
+    /// The entries whose rules have `allow`, each with the loose form of its prefix.
+    restricted: Vec<(Vec<u8>, Entry)>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    prefix: Box<[u8]>,
+    rule: Arc<Rule>,
+}
+
+impl Domains {
+    /// `host` is in lower case, without a port or a final dot.
+    pub(crate) fn find(&self, host: &str, path: &str, client: IpAddr) -> Option<Match<'_>> {
+        let (exact, path) = (self.exact.get(host), path.as_bytes());
+        if let Some(found) = exact.and_then(|it| it.find(path, client)) {
+            return Some(found);
+        }
+        let mut found = self.wildcards.get(host.split_once('.')?.1)?.find(path, client)?;
+        if let Some(exact) = exact {
+            // Another tenant would get the cookies of this domain.
+            if exact.entries.first()?.rule.route.namespace() != found.rule.route.namespace() {
+                return None;
+            }
+            found.is_allowed &= !exact.forbids(path, client, None);
+        }
+        Some(found)
+    }
+
+    pub(super) fn add(&mut self, rule: &Arc<Rule>) {
+        for name in &rule.spec.domains {
+            let (domains, name) = self.place_of(name);
+            let domain = domains.entry(name.into()).or_default();
+            for prefix in rule.prefixes() {
+                let entry = Entry { prefix: prefix.into(), rule: Arc::clone(rule) };
+                if !rule.spec.allow.is_empty() {
+                    let [loose, _] = path::readings(prefix);
+                    domain.restricted.push((loose, entry.clone()));
+                }
+                let at = domain.entries.partition_point(|it| compare(&it.prefix, prefix).is_le());
+                domain.entries.insert(at, entry);
+            }
+        }
+    }
+
+    pub(super) fn remove(&mut self, rule: &Arc<Rule>) {
+        for name in &rule.spec.domains {
+            let (domains, name) = self.place_of(name);
+            let Some(domain) = domains.get_mut(name) else { continue };
+            domain.entries.retain(|it| !Arc::ptr_eq(&it.rule, rule));
+            domain.restricted.retain(|it| !Arc::ptr_eq(&it.1.rule, rule));
+            if domain.entries.is_empty() {
+                domains.remove(name);
+            }
+        }
+    }
+
+    fn place_of<'a>(&mut self, name: &'a str) -> (&mut HashMap<Box<str>, Domain>, &'a str) {
+        match name.strip_prefix("*.") {
+            Some(parent) => (&mut self.wildcards, parent),
+            None => (&mut self.exact, name),
+        }
+    }
+}
+
+impl Domain {
+    fn find(&self, path: &[u8], client: IpAddr) -> Option<Match<'_>> {
+        let (mut rest, mut best) = (self.entries.as_slice(), None::<&Entry>);
+        while let Some(start) = rest.first().and_then(|it| path.get(..it.prefix.len())) {
+            let (same, longer) =
+                rest.split_at(rest.partition_point(|it| it.prefix.len() == start.len()));
+            let same = &same[same.partition_point(|it| compare(&it.prefix, start).is_lt())..];
+            for entry in same.iter().take_while(|it| it.prefix.eq_ignore_ascii_case(start)) {
+                let has_case = entry.rule.spec.ignore_case || entry.prefix.iter().eq(start);
+                if has_case && entry.rule.may_end_at(path, start.len()) && entry.outranks(best) {
+                    best = Some(entry);
+                }
+            }
+            rest = longer;
+        }
+        let rule = &best?.rule;
+        Some(Match { rule, is_allowed: rule.allows(client) && !self.forbids(path, client, best) })
+    }
+
+    /// Whether an app might take `path` for that of a rule which outranks `chosen` and refuses the client.
+    fn forbids(&self, path: &[u8], client: IpAddr, chosen: Option<&Entry>) -> bool {
+        let mut readings = None;
+        let mut refusing =
+            self.restricted.iter().filter(|it| it.1.outranks(chosen) && !it.1.rule.allows(client));
+        refusing.any(|(prefix, entry)| {
+            let readings = readings.get_or_insert_with(|| path::readings(path));
+            readings
+                .iter()
+                .any(|it| it.starts_with(prefix) && entry.rule.may_end_at(it, prefix.len()))
+        })
+    }
+}
+
+impl Entry {
+    fn outranks(&self, other: Option<&Self>) -> bool {
+        other.is_none_or(|other| self.rank() > other.rank())
+    }
+
+    fn rank(&self) -> (i32, usize, Reverse<(&str, usize)>) {
+        (
+            self.rule.spec.priority,
+            self.prefix.len(),
+            Reverse((&self.rule.route.key, self.rule.position)),
+        )
+    }
+}
+
+fn compare(a: &[u8], b: &[u8]) -> Ordering {
+    let lower = u8::to_ascii_lowercase;
+    a.len().cmp(&b.len()).then_with(|| a.iter().map(lower).cmp(b.iter().map(lower)))
+}

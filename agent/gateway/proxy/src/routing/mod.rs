@@ -1,0 +1,24 @@
+//! What the leader has sent, arranged for requests.
+//!
+//! `table` applies updates. `domains` finds a request's `rule`, whose `route` chooses an `app`, which chooses a
+//! `target`. Locks are taken in this order, and never held while waiting.
+
+mod table;
+
+mod app;
+mod domains;
+mod route;
+mod rule;
+mod target;
+
+pub(crate) mod certificates;
+pub(crate) mod path;
+mod traffic;
+
+pub(crate) use app::{App, Lease, Wish};
+pub(crate) use route::{Backend, Route};
+pub(crate) use rule::Rule;
+pub(crate) use table::Routing;
+pub use table::Summary;
+pub(crate) use target::Target;
+pub(crate) use traffic::Waiting;
