@@ -1,0 +1,36 @@
+//! The data plane of a gateway: passes HTTP requests to the instances of apps.
+//!
+//! Start at [`Proxy`]. It gives each connection to a `worker`, a thread with its own runtime and its own
+//! connections to instances. A request then stays on that thread:
+//!
+//! ```text
+//! client (PROXY, TLS, HTTP) → request (routing, a rule's checks) → forward (attempts) → upstream → exchange (the answer)
+//! ```
+//!
+//! Knows nothing of masters or of rights, and opens no port.
+//!
+//! Invariant: a request reaches a second instance only if the first can't have acted on it, or if its method is
+//! idempotent.
+
+mod proxy;
+mod settings;
+mod worker;
+
+mod client;
+mod exchange;
+mod forward;
+mod request;
+mod routing;
+mod upstream;
+
+mod access_log;
+mod headers;
+mod metrics;
+mod refusal;
+mod sync;
+
+pub mod fuzzing;
+
+pub use proxy::{Proxy, Scheme};
+pub use routing::Summary;
+pub use settings::{Settings, parse_network};
