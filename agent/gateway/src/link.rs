@@ -1,0 +1,134 @@
+//! The stream to the leading master: updates in, reports out.
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use meros_gateway_link::gateway_link_client::GatewayLinkClient;
+use meros_gateway_link::{Hello, MESSAGE_BYTES_MAX, Report, Update};
+use meros_runtime::tls::connect::MasterConnector;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Status, Streaming};
+use tracing::{debug, info, warn};
+
+use crate::run::Gateway;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Reports flow every second, so a dead host is noticed after this time.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
+/// More than two of the leader's intervals.
+const SILENCE_MAX: Duration = Duration::from_secs(12);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(1);
+/// The pause if the masters are too old to serve gateways.
+const RETRY_UNSUPPORTED: Duration = Duration::from_secs(5);
+const WARN_AFTER: Duration = Duration::from_secs(30);
+
+/// Asks the masters in turn, and stays with the one that answers.
+pub(crate) async fn follow(gateway: &Gateway) -> Infallible {
+    let (mut pause, mut alone_since, mut has_warned) = (RETRY_MIN, Instant::now(), false);
+    loop {
+        let mut failures = Vec::new();
+        for master in gateway.masters() {
+            let Err(status) = attend(gateway, &master).await;
+            let reason = status.message();
+            if gateway.is_connected.swap(false, Relaxed) {
+                info!(master, reason, "lost the leader; keeping its routes");
+                (pause, alone_since, has_warned) = (RETRY_MIN, Instant::now(), false);
+            }
+            debug!(master, reason, "no routes from this master");
+            failures.push((status.code(), format!("{master}: {reason}")));
+        }
+        let count = |code| failures.iter().filter(|it| it.0 == code).count();
+        let is_refused = count(Code::PermissionDenied) + count(Code::Unauthenticated) > 0;
+        let old_masters = count(Code::Unimplemented);
+        let is_lasting = (is_refused && pause == RETRY_MAX)
+            || (old_masters == 0 && alone_since.elapsed() > WARN_AFTER);
+        if is_lasting && !std::mem::replace(&mut has_warned, true) {
+            let reasons = Vec::from_iter(failures.iter().map(|it| it.1.as_str())).join("; ");
+            warn!(reasons, "no master sends routes; trying until one does");
+        }
+        sleep(if old_masters == failures.len() { RETRY_UNSUPPORTED } else { pause }).await;
+        pause = RETRY_MAX.min(pause * 2);
+    }
+}
+
+async fn attend(gateway: &Gateway, master: &str) -> Result<Infallible, Status> {
+    let connector = MasterConnector::new(gateway.membership.identity());
+    let channel = connector.connect_with(master, CONNECT_TIMEOUT, Some(UNACKNOWLEDGED_MAX)).await;
+    let mut client = GatewayLinkClient::new(channel.map_err(Status::unavailable)?)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let (reports, queued) = mpsc::channel(1);
+    let request = Request::new(ReceiverStream::new(queued));
+    let (applied, numbers) = watch::channel(0);
+    let receiving = async {
+        let updates = timeout(SILENCE_MAX, client.follow(request)).await.map_err(silent)??;
+        receive(gateway, master, updates.into_inner(), &applied).await
+    };
+    tokio::select! {
+        ended = receiving => ended,
+        never = report(gateway, reports, numbers) => match never {},
+    }
+}
+
+async fn receive(
+    gateway: &Gateway,
+    master: &str,
+    mut updates: Streaming<Update>,
+    applied: &watch::Sender<u64>,
+) -> Result<Infallible, Status> {
+    while let Some(update) = timeout(SILENCE_MAX, updates.message()).await.map_err(silent)?? {
+        if !gateway.is_connected.swap(true, Relaxed) {
+            info!(master, "following the leader");
+        }
+        let number = update.number;
+        if update != (Update { number, ..Update::default() }) {
+            gateway.proxy.apply(update);
+            // Before the report, after which an authority may come to check a challenge.
+            gateway.ports.reconcile(Vec::new()).await;
+            gateway.saved.mark_changed();
+        }
+        applied.send_replace(number);
+    }
+    Err(Status::unavailable("it ended the stream"))
+}
+
+async fn report(
+    gateway: &Gateway,
+    reports: mpsc::Sender<Report>,
+    mut applied: watch::Receiver<u64>,
+) -> Infallible {
+    let config = &gateway.config;
+    let mut hello = Some(Hello {
+        hostname: config.hostname.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        groups: config.groups.clone(),
+        http_port: config.http.port().into(),
+        https_port: config.https.port().into(),
+    });
+    let (mut states, mut reported) = (gateway.ports.state.subscribe(), None);
+    // The requests of a time without a leader would look like a burst.
+    gateway.proxy.take_traffic();
+    while let Ok(permit) = reports.reserve().await {
+        let number = *applied.borrow_and_update();
+        let state = states.borrow_and_update().clone();
+        let state = (reported.replace(state.clone()).as_ref() != Some(&state)).then_some(state);
+        let traffic = gateway.proxy.take_traffic();
+        permit.send(Report { hello: hello.take(), applied: number, state, traffic });
+        tokio::select! {
+            () = sleep(REPORT_INTERVAL) => {}
+            () = gateway.proxy.demand() => {}
+            Ok(()) = applied.changed() => {}
+            Ok(()) = states.changed() => {}
+        }
+    }
+    // The other direction tells why the stream has ended.
+    std::future::pending().await
+}
+
+fn silent(_: tokio::time::error::Elapsed) -> Status {
+    Status::unavailable("it is silent")
+}
