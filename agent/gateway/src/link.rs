@@ -30,14 +30,17 @@ const WARN_AFTER: Duration = Duration::from_secs(30);
 /// Asks the masters in turn, and stays with the one that answers.
 pub(crate) async fn follow(gateway: &Gateway) -> Infallible {
     let (mut pause, mut alone_since, mut has_warned) = (RETRY_MIN, Instant::now(), false);
+    let mut lost = String::new();
     loop {
-        let mut failures = Vec::new();
-        for master in gateway.masters() {
+        let (mut masters, mut failures) = (gateway.masters(), Vec::new());
+        masters.sort_by_key(|it| *it == lost);
+        for master in masters {
             let Err(status) = attend(gateway, &master).await;
             let reason = status.message();
             if gateway.is_connected.swap(false, Relaxed) {
                 info!(master, reason, "lost the leader; keeping its routes");
                 (pause, alone_since, has_warned) = (RETRY_MIN, Instant::now(), false);
+ lost.clone_from(&master);
             }
             debug!(master, reason, "no routes from this master");
             failures.push((status.code(), format!("{master}: {reason}")));

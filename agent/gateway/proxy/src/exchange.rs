@@ -288,7 +288,7 @@ impl Body for Answer {
             Some(Ok(Some(data))) => exchange.sent_bytes += data.len() as u64,
             Some(Ok(None)) | None => *source = Source::Own(Bytes::new()),
             Some(Err(_)) => {
-                (exchange.refusal, exchange.upstream) = (Some(Refusal::BadAnswer), None)
+                (exchange.refusal, exchange.upstream) = (Some(Refusal::BadAnswer), None);
             }
         }
         *is_blocked = true;

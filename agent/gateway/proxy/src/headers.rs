@@ -204,7 +204,7 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap, unwanted: impl Fn(&str)
                 names.push(CONTENT_LENGTH);
             }
             "upgrade" => {
-                hop.is_websocket = has(UPGRADE, b"websocket") && has(CONNECTION, b"upgrade")
+                hop.is_websocket = has(UPGRADE, b"websocket") && has(CONNECTION, b"upgrade");
             }
             "te" => hop.takes_trailers = has(TE, b"trailers"),
             "keep-alive"

@@ -78,7 +78,7 @@ async fn work(worker: Rc<Worker>, mut orders: UnboundedReceiver<Order>) {
     while let Some(order) = orders.recv().await {
         match order {
             Order::Serve(accepted) => {
-                drop(spawn_local(client::serve(Rc::clone(&worker), accepted)))
+                drop(spawn_local(client::serve(Rc::clone(&worker), accepted)));
             }
             Order::Drain(idle) => {
                 worker.draining.set(Some(idle));

@@ -100,7 +100,7 @@ async fn read_proxy_header(stream: &mut TcpStream) -> io::Result<Option<Source>>
                 return stream.read_exact(&mut header[have..length]).await.map(|_| source);
             }
             Some(Parsed::Incomplete) if have < seen && seen < header.len() => {
-                have += stream.read_exact(&mut header[have..seen]).await?
+                have += stream.read_exact(&mut header[have..seen]).await?;
             }
             _ => return Err(io::Error::other("it sent no valid PROXY header")),
         }
@@ -121,7 +121,7 @@ async fn is_http2(socket: &mut Socket, alarm: &mut Alarm) -> Option<bool> {
                 0 => return None,
                 // Peeking can't wait for more bytes.
                 count @ 1..4 if PREFACE.starts_with(&start[..count]) => {
-                    sleep(Duration::from_millis(200)).await
+                    sleep(Duration::from_millis(200)).await;
                 }
                 _ => return Some(start == *PREFACE),
             }

@@ -229,7 +229,7 @@ async fn connect(address: SocketAddr, kind: Kind) -> io::Result<TcpStream> {
     match kind {
         Kind::Bulk => sockopt::set_tcp_keepcnt(&stream, 3)?,
         Kind::Http1 | Kind::Http2 => {
-            sockopt::set_tcp_user_timeout(&stream, DEAD_HOST_SECONDS * 1_000)?
+            sockopt::set_tcp_user_timeout(&stream, DEAD_HOST_SECONDS * 1_000)?;
         }
     }
     Ok(stream)
