@@ -40,7 +40,7 @@ pub(crate) async fn follow(gateway: &Gateway) -> Infallible {
             if gateway.is_connected.swap(false, Relaxed) {
                 info!(master, reason, "lost the leader; keeping its routes");
                 (pause, alone_since, has_warned) = (RETRY_MIN, Instant::now(), false);
- lost.clone_from(&master);
+                lost.clone_from(&master);
             }
             debug!(master, reason, "no routes from this master");
             failures.push((status.code(), format!("{master}: {reason}")));

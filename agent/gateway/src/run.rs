@@ -143,7 +143,7 @@ impl Gateway {
                 match self.hand_over(ownership, status).await {
                     Ok(successor) => return successor,
                     Err(error) => {
-                        warn!(%error, "another process failed to take over; this one goes on")
+                        warn!(%error, "another process failed to take over; this one goes on");
                     }
                 }
                 sleep(Duration::from_millis(500)).await;

@@ -140,7 +140,9 @@ impl Attempts<'_> {
                     outgoing.body.as_ref().and_then(Upload::refusal).map_or(failure, Failure::Final)
                 }
             };
-            pool.retire(target, &connection);
+            if !matches!(failure, Failure::Final(_)) {
+                pool.retire(target, &connection);
+            }
             // An instance may close an idle connection at any time, which isn't held against it.
             if !(is_reused && failure != Failure::Lost && self.may_repeat(failure)) {
                 return Err(failure);

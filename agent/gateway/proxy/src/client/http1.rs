@@ -33,7 +33,7 @@ pub(super) async fn serve(socket: &mut Socket, alarm: &mut Alarm) {
         let next =
             if has_request.await { Box::pin(answer(socket, alarm)).await } else { Next::Close };
         match next {
-            Next::Wait => {}
+            Next::Wait => socket.client.arriving_since.set(None),
             Next::Close => return Box::pin(socket.close()).await,
             Next::Abort => return,
         }
@@ -47,16 +47,17 @@ async fn answer(socket: &mut Socket, alarm: &mut Alarm) -> Next {
         .max_header_size(HEAD_BYTES_MAX)
         .max_buf_size(2 * HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(&mut *socket), service);
-    let next = poll_fn(|cx| match connection.poll_without_shutdown(cx) {
-        Poll::Ready(Err(error)) if !error.is_parse() => Poll::Ready(Next::Abort),
-        Poll::Ready(_) => Poll::Ready(Next::Close),
-        Poll::Pending if client.is_settled() => Poll::Ready(Next::Wait),
-        Poll::Pending => {
-            if !client.is_busy() && client.is_flushed.get() {
-                client.arriving_since.update(|it| it.or_else(|| Some(Instant::now())));
-            }
-            alarm.poll(cx, &client).map(|()| Next::Abort)
+    let next = poll_fn(|cx| {
+        match connection.poll_without_shutdown(cx) {
+            Poll::Ready(Err(error)) if !error.is_parse() => return Poll::Ready(Next::Abort),
+            // hyper calls itself done while the end of the last answer is still in its buffer.
+            Poll::Ready(_) if client.is_congested.get() => {}
+            Poll::Ready(_) => return Poll::Ready(Next::Close),
+            Poll::Pending if client.is_settled() => return Poll::Ready(Next::Wait),
+            Poll::Pending if client.is_busy() || !client.is_flushed.get() => {}
+            Poll::Pending => client.arriving_since.update(|it| it.or(Some(Instant::now()))),
         }
+        alarm.poll(cx, &client).map(|()| Next::Abort)
     })
     .await;
     match client.tunnel.take() {

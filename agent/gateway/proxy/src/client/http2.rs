@@ -11,6 +11,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
 
+use super::batch::Batch;
 use super::socket::Socket;
 use super::state::{Alarm, HEAD_BYTES_MAX, Protocol};
 use crate::request;
@@ -29,6 +30,7 @@ pub(super) async fn serve(socket: &mut Socket, alarm: &mut Alarm) {
     let client = Rc::clone(&socket.client);
     client.protocol.set(Protocol::Http2);
     let service = service_fn(|request| request::handle(&client, request));
+    let batch = Batch::new(socket);
     let mut connection = Builder::new(LocalExecutor)
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(STREAMS_MAX as usize)
@@ -36,7 +38,7 @@ pub(super) async fn serve(socket: &mut Socket, alarm: &mut Alarm) {
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(4 * STREAM_WINDOW_BYTES)
         .max_send_buf_size(SEND_BUFFER_BYTES)
-        .serve_connection(TokioIo::new(&mut *socket), service);
+        .serve_connection(TokioIo::new(&batch), service);
     let (mut is_leaving, mut is_idle, mut counted_since) = (false, false, Instant::now());
     poll_fn(|cx| {
         if client.progress.get() > counted_since + RESET_INTERVAL {
@@ -50,7 +52,8 @@ pub(super) async fn serve(socket: &mut Socket, alarm: &mut Alarm) {
                 Pin::new(&mut connection).graceful_shutdown();
                 client.progress.set(Instant::now());
             }
-            if Pin::new(&mut connection).poll(cx).is_ready() {
+            let has_ended = Pin::new(&mut connection).poll(cx).is_ready();
+            if matches!(batch.poll_send(cx), Poll::Ready(Err(_))) || has_ended {
                 break;
             }
             ready!(alarm.poll(cx, &client));

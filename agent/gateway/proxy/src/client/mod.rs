@@ -3,6 +3,7 @@
 //! `handshake` reads the PROXY header and does TLS. `http1` or `http2` then run hyper on the `socket`, and enforce
 //! the deadlines that follow from the connection's `state`.
 
+mod batch;
 mod handshake;
 mod http1;
 mod http2;

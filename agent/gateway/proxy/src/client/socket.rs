@@ -44,6 +44,7 @@ impl Socket {
 
     fn note_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         self.client.is_flushed.set(false);
+        self.client.is_congested.set(written.is_pending());
         // Answers to HTTP/2's pings are no progress.
         if written.is_ready() && self.client.protocol.get() != Protocol::Http2 {
             self.client.progress.set(Instant::now());
@@ -94,7 +95,9 @@ impl AsyncWrite for Socket {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.client.is_flushed.get() {
-            ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+            let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+            self.client.is_congested.set(flushed.is_pending());
+            ready!(flushed)?;
             self.client.is_flushed.set(true);
         }
         Poll::Ready(Ok(()))

@@ -33,6 +33,8 @@ pub(crate) struct Client {
     pub(crate) tunnel: Cell<Option<Box<Tunnel>>>,
     pub(super) protocol: Cell<Protocol>,
     pub(super) is_flushed: Cell<bool>,
+    /// The last write or flush had to wait.
+    pub(super) is_congested: Cell<bool>,
     pub(super) framing: RefCell<Framing>,
     /// Since when a request is arriving that hyper hasn't passed on yet.
     pub(super) arriving_since: Cell<Option<Instant>>,
@@ -68,6 +70,7 @@ impl Client {
             tunnel: Cell::new(None),
             protocol: Cell::new(Protocol::Http1),
             is_flushed: Cell::new(true),
+            is_congested: Cell::new(false),
             framing: RefCell::default(),
             arriving_since: Cell::new(None),
             requests: Cell::new(0),
