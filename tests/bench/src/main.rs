@@ -13,6 +13,7 @@ mod docker;
 mod event_streams;
 mod failover;
 mod front;
+mod gateway;
 mod latency;
 mod launch;
 mod memory;
@@ -90,6 +91,8 @@ enum Bench {
     Latency(latency::Flags),
     /// What authentication, TLS and forwarding add to a request
     Front(front::Flags),
+    /// The gateway's CPU time and memory; needs h2load, haproxy, nginx, caddy and traefik
+    Gateway(gateway::Flags),
     /// Requests in a cluster with many secrets and namespaces, compared with one without them
     Objects(objects::Flags),
     /// An app with priority on a full cluster: time until its victims are signalled
@@ -124,6 +127,7 @@ impl Bench {
             Self::Launch(_) => "launch",
             Self::Latency(_) => "latency",
             Self::Front(_) => "front",
+            Self::Gateway(_) => "gateway",
             Self::Objects(_) => "objects",
             Self::Preempt(_) => "preempt",
             Self::State(_) => "state",
@@ -170,6 +174,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Launch(flags) => launch::run(&flags, &place, &mut report).await?,
         Bench::Latency(flags) => latency::run(&flags, &place, &mut report).await?,
         Bench::Front(flags) => front::run(&flags, &place, &mut report).await?,
+        Bench::Gateway(flags) => gateway::run(&flags, &place, &mut report).await?,
         Bench::Objects(flags) => objects::run(&flags, &place, &mut report).await?,
         Bench::Preempt(flags) => preempt::run(&flags, &place, &mut report).await?,
         Bench::State(flags) => state::run(&flags, &place, &mut report).await?,

@@ -3,6 +3,7 @@
 mod compose;
 mod cron;
 mod dns;
+mod gateway;
 mod images;
 #[cfg(feature = "mesos")]
 mod mesos;
@@ -29,6 +30,7 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
         images::TARGETS,
         dns::TARGETS,
         cron::TARGETS,
+        gateway::TARGETS,
     ];
     groups.into_iter().flatten()
 }

@@ -1,0 +1,3 @@
+#![no_main]
+
+meros_libfuzzer::target!("gateway");
