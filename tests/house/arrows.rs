@@ -20,6 +20,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-volume-link", &[]),
     ("meros-usage-link", &[]),
     ("meros-gateway-link", &["meros-usage-link"]),
+    ("meros-proxy", &["meros-gateway-link", "meros-usage-link"]),
+    ("meros-gateway", &["meros-gateway-link", "meros-proxy", "meros-runtime"]),
     ("meros-secrets", &["meros-proto"]),
     ("meros-restic", &["meros-objects"]),
     ("meros-vault", &["meros-plugin-api", "meros-runtime"]),
@@ -230,6 +232,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-bench",
         &[
+            "meros-gateway-link",
+            "meros-usage-link",
             "meros-agent",
             "meros-docker",
             "meros-master",
@@ -243,6 +247,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-fuzz",
         &[
+            "meros-gateway-link",
+            "meros-proxy",
             "meros-agent-services",
             "meros-batch-core",
             "meros-compose",
@@ -273,6 +279,7 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
             "meros-master-raft",
         ],
     ),
+    ("meros-gateway", &["meros-usage-link"]),
     ("meros-master", &["meros-sdk"]),
     ("meros-master-raft", &["meros-master-store"]),
 ];
