@@ -36,7 +36,7 @@ print("%s:%d" % (task["host"], task["ports"][0]) if sys.argv[1] == "address" els
 # stop ROLE|all [SIGNAL]: stops the servers of a role. Without a signal, agents end their tasks.
 stop() {
     local roles=$1 role file pid
-    [ "$roles" != all ] || roles="init dev batch marathon agent master"
+    [ "$roles" != all ] || roles="init dev gateway batch marathon agent master"
     for role in $roles; do
         for file in "$STATE/$role"-*.pid; do
             [ -e "$file" ] || continue

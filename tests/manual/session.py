@@ -15,7 +15,7 @@ COMMAND_SECONDS = 120
 # Commands that keep their terminal.
 SERVER = re.compile(
     r"(?:\w+=\S+ +)*(?:meros|cargo run --) "
-    r"(?P<role>dev(?= |$)|init(?= --foreground)|(?:master|agent|marathon|batch)(?= *(?:$|-|#|\\)))"
+    r"(?P<role>dev(?= |$)|init(?= --foreground)|(?:master|agent|marathon|batch|gateway)(?= *(?:$|-|#|\\)))"
 )
 
 
