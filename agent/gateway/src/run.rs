@@ -74,7 +74,7 @@ pub async fn run(
         return Ok(());
     };
     let (gateway, ownership, status) = started?;
-    info!(status = %status.address, "the gateway is running");
+    info!(address = %status.address, "the gateway is running");
     let _ = bound.send(Bound { address: status.address });
     let life = async {
         let successor = stop.run_until_cancelled(gateway.serve(&ownership, &status)).await;

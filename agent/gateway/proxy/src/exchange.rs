@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{CONNECTION, STRICT_TRANSPORT_SECURITY, USER_AGENT};
 use http::request::Parts;
-use http::{HeaderValue, Method, Response, StatusCode};
+use http::{HeaderValue, Method, Response, StatusCode, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -45,6 +45,7 @@ pub(crate) struct Exchange {
     pub(crate) received_bytes: u64,
     pub(crate) sent_bytes: u64,
     is_head: bool,
+    version: Version,
     app: Option<Arc<App>>,
     is_in_flight: bool,
     /// Of the last attempt.
@@ -95,6 +96,7 @@ impl Exchange {
             received_bytes: 0,
             sent_bytes: 0,
             is_head: head.method == Method::HEAD,
+            version: head.version,
             app: None,
             is_in_flight: false,
             address: None,
@@ -182,6 +184,8 @@ impl Exchange {
             && self.is_last()
         {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            // Otherwise hyper may turn that into `keep-alive` for HTTP/1.0.
+            *response.version_mut() = self.version;
         }
         self.client.progress.set(now);
         self.client.blocked.update(|it| it + 1);

@@ -191,6 +191,9 @@ impl Attempts<'_> {
 
     fn note_answer(&self, backend: &Backend, lease: &Lease, status: u16) {
         self.count_canary(backend, lease, status >= 500);
+        if self.is_grpc {
+            lease.target.has_answered_grpc.store(true, Relaxed);
+        }
         // An instance that fails quickly is always the least busy. A canary keeps its share, to be judged by it.
         match status {
             502..=504 if !lease.is_canary => lease.target.note_failure(),
@@ -212,7 +215,10 @@ impl Attempts<'_> {
             Failure::Unsent | Failure::Broken | Failure::Lost => Refusal::BadAnswer,
         };
         let (target, may_repeat) = (&lease.target, self.may_repeat(failure));
-        if self.waiting.is_none() {
+        // Any client can send gRPC to an app without HTTP/2, which must not roll its update back.
+        let may_lack_grpc = self.is_grpc && !target.has_answered_grpc.load(Relaxed);
+        let is_excused = may_lack_grpc && matches!(failure, Failure::Unsent | Failure::Broken);
+        if self.waiting.is_none() && !is_excused {
             self.count_canary(backend, lease, true);
         }
         self.tried.push(target.id);
@@ -227,7 +233,7 @@ impl Attempts<'_> {
         }
         match failure {
             Failure::Unreachable | Failure::Lost => target.skip(),
-            _ if lease.is_canary || is_starting => {}
+            _ if lease.is_canary || is_starting || is_excused => {}
             Failure::Refused => target.skip(),
             _ => target.note_failure(),
         }

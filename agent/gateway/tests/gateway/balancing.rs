@@ -3,8 +3,9 @@
 use meros_gateway_link::{Instance, Route, Update};
 
 use crate::app::{closed, echo, manual, serve};
-use crate::client::{OK, eventually, get, with_body};
+use crate::client::{OK, eventually, get, soon, with_body};
 use crate::leader::route;
+use crate::limits::http2;
 use crate::site::{Site, route_with};
 
 fn with_canary(revision: &str, percent: u32) -> Vec<Route> {
@@ -72,6 +73,18 @@ async fn a_canary_gets_exactly_its_share_and_its_errors_are_reported() {
     site.reports(15, |it| it.canary.as_ref().map_or(0, |it| it.requests)).await;
     site.put(with_canary("a", 0), vec![]).await;
     assert_eq!(site.shares(3).await, "a=3");
+}
+
+#[tokio::test]
+async fn grpc_for_an_app_without_it_is_no_error_of_its_canary() {
+    let (instance, app) = manual("shop", "a");
+    let (site, _) = Site::with("", with_canary("a", 100), vec![instance]).await;
+    let call = http::Request::post("http://shop.test/").header("content-type", "application/grpc");
+    let (answer, _) = http2(&site).await.send_request(call.body(()).unwrap(), true).unwrap();
+    drop(app.request().await);
+    assert_eq!(soon(answer).await.unwrap().headers()["grpc-status"], "14");
+    site.reports(1, |it| it.errors).await;
+    site.reports(0, |it| it.canary.is_some().into()).await;
 }
 
 #[tokio::test]

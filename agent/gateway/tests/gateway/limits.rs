@@ -45,6 +45,7 @@ async fn a_malformed_or_ambiguous_request_is_refused_and_ends_its_connection() {
         (400, with("Transfer-Encoding:\r\n chunked")),
         (400, with("Transfer-Encoding:\x0bchunked")),
         (400, with("Transfer-Encoding: chunked").replace("1.1", "1.0")),
+        (400, get("", &["Connection: keep-alive"]).replace("1.1", "1.0")),
         (501, with("Transfer-Encoding: gzip, chunked")),
         (400, with("A: b\rContent-Length: 5")),
         (400, with("A: \0")),

@@ -1,20 +1,26 @@
 //! Serves HTTP/1. hyper and its buffers exist only while there are requests.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::socket::Socket;
 use super::state::{Alarm, HEAD_BYTES_MAX, Protocol};
 use crate::exchange::Tunnel;
 use crate::request;
+
+/// A connection that is used again after such a pause keeps hyper for [`WARM_FOR`], to save setting it up.
+const BRIEF_PAUSE: Duration = Duration::from_millis(100);
+const WARM_FOR: Duration = Duration::from_millis(500);
 
 #[derive(PartialEq)]
 enum Next {
@@ -33,7 +39,7 @@ pub(super) async fn serve(socket: &mut Socket, alarm: &mut Alarm) {
         let next =
             if has_request.await { Box::pin(answer(socket, alarm)).await } else { Next::Close };
         match next {
-            Next::Wait => socket.client.arriving_since.set(None),
+            Next::Wait => {}
             Next::Close => return Box::pin(socket.close()).await,
             Next::Abort => return,
         }
@@ -47,13 +53,21 @@ async fn answer(socket: &mut Socket, alarm: &mut Alarm) -> Next {
         .max_header_size(HEAD_BYTES_MAX)
         .max_buf_size(2 * HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(&mut *socket), service);
+    let mut warmth = pin!(client.was_answered_within(BRIEF_PAUSE).then(|| sleep(WARM_FOR)));
     let next = poll_fn(|cx| {
         match connection.poll_without_shutdown(cx) {
             Poll::Ready(Err(error)) if !error.is_parse() => return Poll::Ready(Next::Abort),
             // hyper calls itself done while the end of the last answer is still in its buffer.
             Poll::Ready(_) if client.is_congested.get() => {}
             Poll::Ready(_) => return Poll::Ready(Next::Close),
-            Poll::Pending if client.is_settled() => return Poll::Ready(Next::Wait),
+            Poll::Pending if client.is_settled() => {
+                client.arriving_since.set(None);
+                return warmth
+                    .as_mut()
+                    .as_pin_mut()
+                    .map_or(Poll::Ready(()), |it| it.poll(cx))
+                    .map(|()| Next::Wait);
+            }
             Poll::Pending if client.is_busy() || !client.is_flushed.get() => {}
             Poll::Pending => client.arriving_since.update(|it| it.or(Some(Instant::now()))),
         }

@@ -101,6 +101,10 @@ impl Client {
         framing.is_in_body() && framing.heads == self.requests.get()
     }
 
+    pub(super) fn was_answered_within(&self, time: Duration) -> bool {
+        self.requests.get() > 0 && self.progress.get().elapsed() < time
+    }
+
     pub(super) fn is_busy(&self) -> bool {
         self.busy.get() > 0
     }

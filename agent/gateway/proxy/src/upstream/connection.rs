@@ -125,8 +125,10 @@ impl Connection {
             tokio::task::spawn_local(driver);
             return Ok(Self::Http2(Rc::new(Http2(sender))));
         }
-        let handshake =
-            http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream));
+        let handshake = http1::Builder::new()
+            .writev(kind == Kind::Bulk)
+            .max_buf_size(HEAD_BYTES_MAX)
+            .handshake(TokioIo::new(stream));
         let (sender, driver) = handshake.await.map_err(|_| Failure::Unsent)?;
         Ok(Self::Http1(Box::new(Http1 { kind, sender, driver: Some(driver), remains: None })))
     }
