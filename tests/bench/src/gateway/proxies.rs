@@ -69,7 +69,7 @@ impl Lab {
         let ([http, https], leader) = (addresses()?, Leader::start());
         let line = format!(
             "gateway --master={} --ip=127.0.0.1 --http-port={port} --https-port={} --work-dir=gateway-{port} \
-             --status-address=127.0.0.1:0 --threads=1 --max-connections-per-client={}",
+             --status-address=127.0.0.1:0 --threads=1 --client-timeout-seconds=600 --max-connections-per-client={}",
             leader.address,
             https.port(),
             self.connections,
@@ -242,6 +242,7 @@ pub(super) async fn get(
     host: &str,
 ) -> anyhow::Result<()> {
     stream.write_all(format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n").as_bytes()).await?;
+    stream.flush().await?;
     let mut answer = Vec::with_capacity(2 * BODY_BYTES);
     while !answer.ends_with(b"xx\n") {
         let count = tokio::time::timeout(PATIENCE, stream.read_buf(&mut answer)).await??;
