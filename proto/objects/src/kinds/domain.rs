@@ -29,18 +29,26 @@ impl Spec for Domain {
 }
 
 impl Table {
-    /// Checks that a domain of a rule belongs to `namespace`. Domains without a grant belong to `default`.
+    /// The namespace of the nearest grant at or above a domain. Domains without a grant belong to `default`.
+    pub fn owner_of_domain(&self, domain: &str) -> &str {
+        let name = domain.trim_start_matches("*.");
+        let mut parents = std::iter::successors(Some(name), |it| Some(it.split_once('.')?.1));
+        match parents.find_map(|it| self.get(&Key::of::<Domain>("", it))) {
+            Some(grant) => {
+                // A grant that this release can't read is nobody's.
+                grant.spec::<Domain>().and(grant.spec["namespace"].as_str()).unwrap_or_default()
+            }
+            None => DEFAULT_NAMESPACE,
+        }
+    }
+
+    /// Checks that a domain of a rule belongs to `namespace`.
     ///
     /// # Errors
     /// For the user.
     pub fn check_domain_use(&self, domain: &str, namespace: &str) -> Result<(), String> {
         let name = domain.trim_start_matches("*.");
-        let mut parents = std::iter::successors(Some(name), |it| Some(it.split_once('.')?.1));
-        let is_own = match parents.find_map(|it| self.get(&Key::of::<Domain>("", it))) {
-            Some(grant) => grant.spec::<Domain>().is_some_and(|it| it.namespace == namespace),
-            None => namespace == DEFAULT_NAMESPACE,
-        };
-        is_own.then_some(()).ok_or_else(|| {
+        (self.owner_of_domain(domain) == namespace).then_some(()).ok_or_else(|| {
             format!(
                 "the domain {domain} doesn't belong to the namespace {namespace}; \
                  an admin can run `meros domain grant {name} {namespace}`"

@@ -1,7 +1,9 @@
 //! The kinds of objects, one file each.
 
+pub mod acme;
 pub mod backup;
 pub mod backup_destination;
+pub mod certificate;
 pub mod domain;
 pub mod identity_provider;
 pub mod keyring;
@@ -23,9 +25,12 @@ use crate::{Kind, Spec};
 /// All kinds.
 pub const ALL: &[Kind] = &[
     // One line for each kind.
+    acme::AcmeAccount::KIND,
+    acme::AcmeCertificate::KIND,
     backup::Backup::KIND,
     backup::ClusterBackup::KIND,
     backup_destination::Destination::KIND,
+    certificate::Certificate::KIND,
     domain::Domain::KIND,
     identity_provider::IdentityProvider::KIND,
     keyring::Keyring::KIND,

@@ -8,6 +8,8 @@ use crate::{Kind, Spec, check_name};
 
 /// The most rules or backends of a route, and the most items in a list of a rule.
 const ITEMS_MAX: usize = 100;
+/// The most pairs of a domain and a path in all rules of a route.
+const MATCHES_MAX: usize = 1_000;
 /// The longest path, or other text.
 const TEXT_BYTES_MAX: usize = 1_024;
 const WEIGHT_MAX: u32 = 1_000;
@@ -140,7 +142,20 @@ impl Spec for Route {
         }
         named("owner", check_text(&self.owner))?;
         check_each("rules", &self.rules, Rule::check)?;
+        let matches = self.rules.iter().map(|it| it.domains.len() * it.paths.len().max(1));
+        if matches.sum::<usize>() > MATCHES_MAX {
+            return Err(format!(
+                "rules: they have more than {MATCHES_MAX} pairs of a domain and a path"
+            ));
+        }
         check_each("backends", &self.backends, Backend::check)
+    }
+}
+
+impl Route {
+    /// Those of all rules.
+    pub fn domains(&self) -> impl Iterator<Item = &String> {
+        self.rules.iter().flat_map(|it| &it.domains)
     }
 }
 
