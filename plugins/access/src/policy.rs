@@ -3,7 +3,9 @@
 //! A name tells its namespace, so this needs no list of them: the role `shop/web`, the app `/shop/web`, the job
 //! `shop.report` and the principal `shop/ci` all belong to `shop`.
 
+use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::{Namespace, of_name, of_principal, of_role};
+use meros_objects::kinds::route::Route;
 use meros_objects::kinds::token::Token;
 use meros_objects::{Grant, Policy, Spec};
 use meros_plugin_api::authz::{Action, Object};
@@ -37,6 +39,8 @@ enum Class {
     Read,
     Deploy,
     Schedule,
+    /// Changing routes, which users write and frameworks derive from definitions.
+    Expose,
     Administer,
     ReadCluster,
     Open,
@@ -44,15 +48,15 @@ enum Class {
 }
 
 pub(crate) fn permits(grant: Grant<'_>, action: Action, object: Object<'_>) -> bool {
-    use Class::{Administer, Deploy, Observe, Open, Read, ReadCluster, Schedule};
+    use Class::{Administer, Deploy, Expose, Observe, Open, Read, ReadCluster, Schedule};
     let classes: &[Class] = match grant.policy {
         Policy::ClusterAdmin => return true,
         Policy::ClusterViewer => &[Observe, Read, ReadCluster],
-        Policy::SystemFramework => &[Observe, Schedule],
+        Policy::SystemFramework => &[Observe, Schedule, Expose],
         Policy::Viewer => &[Observe, Read],
-        Policy::Deployer => &[Observe, Read, Deploy],
-        Policy::Framework => &[Observe, Read, Schedule],
-        Policy::Admin => &[Observe, Read, Deploy, Schedule, Administer],
+        Policy::Deployer => &[Observe, Read, Deploy, Expose],
+        Policy::Framework => &[Observe, Read, Schedule, Expose],
+        Policy::Admin => &[Observe, Read, Deploy, Schedule, Expose, Administer],
     };
     let class = class_of(action, object);
     class == Open
@@ -100,6 +104,8 @@ fn class_of(action: Action, object: Object<'_>) -> Class {
                 _ if kind == Token::KIND.name => Class::Administer,
                 // Frameworks keep what their definitions use.
                 (false, Some(_)) if kind == "secret-claim" => Class::Schedule,
+                (false, Some(_)) if kind == Route::KIND.name => Class::Expose,
+                (true, None) if kind == Domain::KIND.name => Class::Observe,
                 (true, Some(_)) => Class::Observe,
                 (true, None) if kind == Namespace::KIND.name => Class::Observe,
                 (false, Some(_)) => Class::Deploy,
@@ -133,7 +139,9 @@ fn namespace_of(object: Object<'_>) -> Option<&str> {
             Some(app) => app.split('/').next(),
             None => Some(of_name(path)),
         },
-        Object::Stored { namespace: None, name, .. } => Some(name),
+        Object::Stored { kind, namespace: None, name } if kind == Namespace::KIND.name => {
+            Some(name)
+        }
         Object::Stored { namespace, .. } => namespace,
         _ => None,
     }
@@ -202,6 +210,12 @@ mod tests {
             (Action::UpdateObject, stored("secret", Some("shop"), "db"), "-x-x--"),
             (Action::ViewObject, stored("namespace", None, "shop"), "xxxxxx"),
             (Action::UpdateObject, stored("namespace", None, "shop"), "------"),
+            (Action::UpdateObject, stored("route", Some("shop"), "shop"), "-xxx-x"),
+            (Action::UpdateObject, stored("certificate", Some("shop"), "shop"), "-x-x--"),
+            (Action::ViewObject, stored("domain", None, "shop"), "----xx"),
+            (Action::UpdateObject, stored("domain", None, "shop"), "------"),
+            (Action::ViewObject, stored("acme-account", None, "shop"), "------"),
+            (Action::UpdateObject, stored("acme-certificate", None, "shop"), "------"),
             (Action::GetEndpoint, Object::Path("/metrics/snapshot"), "----x-"),
             (Action::GetEndpoint, Object::Path("/masters/backup"), "------"),
         ] {
