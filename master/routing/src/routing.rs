@@ -1,0 +1,360 @@
+//! Joins the leader's inputs, and builds each gateway's next update when its connection has room.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use meros_gateway_link::{Challenge, Cluster, Hello, State, Update};
+use meros_objects::kinds::acme::{AcmeAccount, AcmeCertificate};
+use meros_objects::kinds::domain::Domain;
+use meros_objects::kinds::namespace::{Namespace, of_role};
+use meros_objects::kinds::route::Route;
+use meros_objects::{Event, Key, Spec, Table};
+use meros_proto::time::Timestamp;
+use meros_services::Entry;
+use meros_usage_link::AppKey;
+
+use crate::certificates::{Certificates, Loaded};
+use crate::followers::{Follower, Followers, Gateway, GatewayId, Item};
+use crate::instances::{self, Endpoints, Instances, Task};
+use crate::routes::{Routed, Routes, link_key, reservation_key};
+
+/// The most streams of gateways.
+const GATEWAYS_MAX: usize = 1_000;
+
+/// Call [`Routing::settle`] before taking an update or a snapshot.
+#[derive(Default)]
+pub struct Routing {
+    /// Those of [`Routing::KINDS`], without routes.
+    objects: Arc<Table>,
+    routes: Routes,
+    instances: Instances,
+    awaited_agents: BTreeSet<String>,
+    certificates: Arc<Certificates>,
+    /// When certificates have to be chosen again.
+    choose_at: Option<Timestamp>,
+    challenges: BTreeMap<String, Challenge>,
+    masters: Vec<String>,
+    followers: Followers,
+    last_id: GatewayId,
+    has_objects: bool,
+    has_certificates: bool,
+    has_endpoints: bool,
+}
+
+/// For work that takes too long to hold updates up. It shares its large parts with [`Routing`].
+pub struct Snapshot {
+    pub(crate) objects: Arc<Table>,
+    pub(crate) routes: Arc<BTreeMap<Key, Arc<Routed>>>,
+    pub(crate) certificates: Arc<Certificates>,
+    /// Each with whether it has applied all changes.
+    pub(crate) gateways: Vec<(Gateway, bool)>,
+    pub(crate) now: Timestamp,
+}
+
+impl Routing {
+    /// The kinds of objects that it follows.
+    pub const KINDS: [&str; 5] = [
+        Namespace::KIND.name,
+        Domain::KIND.name,
+        Route::KIND.name,
+        AcmeAccount::KIND.name,
+        AcmeCertificate::KIND.name,
+    ];
+
+    /// The first event must have all objects, with every change that an earlier leader has seen.
+    pub fn apply_object(&mut self, event: &Event) {
+        let (key, object) = match event {
+            Event::Put(object) => (&object.key, Some(object)),
+            Event::Remove(key) => (key, None),
+            Event::All(all) => return self.replace_objects(all),
+        };
+        if key.kind == Route::KIND.name {
+            return self.set_route(key, object.and_then(|it| it.spec()));
+        }
+        let comes_or_goes = self.objects.get(key).is_some() != object.is_some();
+        Arc::make_mut(&mut self.objects).apply(event);
+        if key.kind == Domain::KIND.name {
+            self.apply_grant(&key.name);
+        } else if key.kind == Namespace::KIND.name && comes_or_goes {
+            let tasks = self.instances.all.values().filter(|it| of_role(&it.role) == key.name);
+            for entry in Vec::from_iter(tasks.map(|it| Arc::clone(&it.entry))) {
+                self.set_task(entry.key(), Some(&entry));
+            }
+        }
+    }
+
+    pub fn apply_endpoints(&mut self, mut change: Endpoints) {
+        if change.reset {
+            let kept = BTreeSet::from_iter(change.entries.iter().map(|it| it.key()));
+            let known = self.instances.all.values().map(|it| &it.entry);
+            change.removed.extend(known.filter(|it| !kept.contains(it.key())).cloned());
+            let awaited = BTreeSet::from_iter(change.awaited_agents);
+            change.settled_agents.extend(self.awaited_agents.difference(&awaited).cloned());
+            (self.awaited_agents, self.has_endpoints) = (awaited, true);
+        }
+        change.entries.iter().for_each(|it| self.set_task(it.key(), Some(it)));
+        change.removed.iter().for_each(|it| self.set_task(it.key(), None));
+        for agent in change.settled_agents {
+            self.awaited_agents.remove(&agent);
+            self.followers.mark(&Item::SettledAgent(agent));
+        }
+    }
+
+    /// `None` removes it. Without a bundle, the previous one stays in use.
+    pub fn set_certificate(&mut self, key: Key, mut new: Option<Loaded>) {
+        let old = self.certificates.loaded.get(&key);
+        if let Some(new) = new.as_mut().filter(|it| it.bundle.is_none()) {
+            new.bundle = old.and_then(|it| it.bundle.clone());
+        }
+        if old != new.as_ref() {
+            self.followers.mark(&Item::Certificate(key.clone()));
+            set(&mut Arc::make_mut(&mut self.certificates).loaded, key, new);
+            self.choose_at = Some(Timestamp::default());
+        }
+    }
+
+    /// All stored certificates have been set.
+    pub fn complete_certificates(&mut self) {
+        self.has_certificates = true;
+    }
+
+    pub fn certificate_keys(&self) -> Vec<Key> {
+        self.certificates.loaded.keys().cloned().collect()
+    }
+
+    pub fn set_challenge(&mut self, domain: &str, challenge: Option<Challenge>) {
+        set(&mut self.challenges, domain.to_owned(), challenge);
+        self.followers.0.values_mut().for_each(|it| _ = it.challenges.remove(domain));
+        self.followers.mark(&Item::Challenge(domain.to_owned()));
+    }
+
+    /// Whether every gateway that takes connections answers a challenge.
+    ///
+    /// # Errors
+    /// What it waits for.
+    pub fn check_challenge(&self, domain: &str) -> Result<(), String> {
+        let mut open = self.followers.0.values().filter(|it| it.gateway.is_open()).peekable();
+        open.peek().ok_or("no gateway has an open port")?;
+        let late = open.find(|it| it.challenges.get(domain).is_none_or(|sent| it.applied < *sent));
+        late.map_or(Ok(()), |it| {
+            Err(format!(
+                "the gateway on {} hasn't applied the challenge",
+                it.gateway.hello.hostname
+            ))
+        })
+    }
+
+    pub fn set_masters(&mut self, masters: Vec<String>) {
+        self.masters = masters;
+    }
+
+    pub fn settle(&mut self, now: Timestamp) {
+        if self.has_certificates && self.choose_at.is_some_and(|it| it <= now) {
+            for key in Arc::make_mut(&mut self.certificates).choose(&self.objects, now) {
+                self.followers.mark(&Item::Certificate(key));
+            }
+            self.choose_at = self.certificates.next_expiry(now);
+        }
+    }
+
+    /// # Errors
+    /// There are too many.
+    pub fn add_gateway(&mut self, hello: Hello) -> Result<GatewayId, String> {
+        if self.followers.0.len() >= GATEWAYS_MAX {
+            return Err(format!("{GATEWAYS_MAX} gateways are connected"));
+        }
+        self.last_id += 1;
+        let gateway = Gateway { hello, state: State::default() };
+        self.followers.0.insert(self.last_id, Follower { gateway, ..Follower::default() });
+        Ok(self.last_id)
+    }
+
+    pub fn report(&mut self, id: GatewayId, applied: u64, state: Option<State>) {
+        let Some(follower) = self.followers.0.get_mut(&id) else { return };
+        follower.applied = applied.min(follower.sent);
+        if let Some(state) = state {
+            follower.gateway.state = state;
+        }
+    }
+
+    pub fn remove_gateway(&mut self, id: GatewayId) {
+        self.followers.0.remove(&id);
+    }
+
+    /// Until then it needs no endpoints.
+    pub fn has_routes(&self) -> bool {
+        !self.routes.all.is_empty()
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.has_objects && self.has_certificates && (self.has_endpoints || !self.has_routes())
+    }
+
+    /// All that a gateway hasn't been sent yet, if there is anything.
+    pub fn next_update(&mut self, id: GatewayId) -> Option<Update> {
+        let mut follower = self.is_complete().then(|| self.followers.0.remove(&id))??;
+        let mut update = self.changes_for(&mut follower);
+        if update != Update::default() {
+            follower.sent += 1;
+            update.number = follower.sent;
+            if update.reset || !update.routes.is_empty() || !update.certificates.is_empty() {
+                follower.configured = update.number;
+            }
+            let challenges = update.challenges.iter().map(|it| (it.domain.clone(), update.number));
+            follower.challenges.extend(challenges);
+        }
+        self.followers.0.insert(id, follower);
+        (update.number > 0).then_some(update)
+    }
+
+    /// An update without content.
+    pub fn keep_alive(&mut self, id: GatewayId) -> Option<Update> {
+        let follower = self.followers.0.get_mut(&id)?;
+        follower.sent += 1;
+        Some(Update { number: follower.sent, ..Update::default() })
+    }
+
+    pub fn snapshot(&self, now: Timestamp) -> Snapshot {
+        let gateways = self.followers.0.values().map(|it| (it.gateway.clone(), it.is_current()));
+        Snapshot {
+            objects: Arc::clone(&self.objects),
+            routes: Arc::clone(&self.routes.all),
+            certificates: Arc::clone(&self.certificates),
+            gateways: gateways.collect(),
+            now,
+        }
+    }
+
+    pub fn tasks_of(&self, app: &AppKey) -> Vec<Arc<Entry>> {
+        self.instances.keys_of(app).map(|it| Arc::clone(&self.instances.all[it].entry)).collect()
+    }
+
+    fn replace_objects(&mut self, all: &[Arc<meros_objects::Object>]) {
+        let kept = BTreeSet::from_iter(all.iter().map(|it| &it.key));
+        let known = self.objects.all().map(|it| &it.key).chain(self.routes.all.keys());
+        let gone = known.filter(|it| !kept.contains(it)).cloned().map(Event::Remove);
+        let changed = all.iter().filter(|it| self.objects.get(&it.key) != Some(it));
+        for event in Vec::from_iter(gone.chain(changed.cloned().map(Event::Put))) {
+            self.apply_object(&event);
+        }
+        self.has_objects = true;
+    }
+
+    fn set_route(&mut self, key: &Key, spec: Option<Route>) {
+        let new = spec.map(|it| Arc::new(Routed::new(key.clone(), it, &self.objects)));
+        if self.routes.all.get(key) == new.as_ref() {
+            return;
+        }
+        let old = set(Arc::make_mut(&mut self.routes.all), key.clone(), new.clone());
+        self.followers.mark(&Item::Route(key.clone()));
+        let [removed, added] = [&old, &new].map(|it| it.iter().flat_map(|it| it.apps()));
+        for app in self.routes.backends.exchange(removed, added) {
+            for key in self.instances.keys_of(&app) {
+                self.followers.mark(&Item::Instance(key.clone()));
+            }
+        }
+        let [removed, added] = [&old, &new].map(|it| it.iter().flat_map(|it| it.wildcards()));
+        for wildcard in self.routes.wildcards.exchange(removed, added) {
+            self.mark_grants_below(wildcard.trim_start_matches('*'));
+        }
+    }
+
+    fn apply_grant(&mut self, name: &str) {
+        let is_affected = |it: &&Arc<Routed>| it.spec.domains().any(|it| it.ends_with(name));
+        for route in Vec::from_iter(self.routes.all.values().filter(is_affected).cloned()) {
+            self.set_route(&route.key, Some(route.spec.clone()));
+        }
+        self.followers.mark(&Item::Reserved(name.to_owned()));
+        self.mark_grants_below(name);
+        self.choose_at = Some(Timestamp::default());
+    }
+
+    fn mark_grants_below(&mut self, suffix: &str) {
+        // While all objects are loaded, no gateway has any yet.
+        let grants = self.objects.list(Domain::KIND.name, None).take_while(|_| self.has_objects);
+        for grant in grants.filter(|it| it.key.name.ends_with(suffix)) {
+            self.followers.mark(&Item::Reserved(grant.key.name.clone()));
+        }
+    }
+
+    fn set_task(&mut self, key: &str, entry: Option<&Arc<Entry>>) {
+        let is_backend = |it: &Task| self.routes.backends.has(&it.app);
+        let new = entry.and_then(|it| Task::of(it, &self.objects));
+        let is_sent = new.as_ref().is_some_and(is_backend);
+        if self.instances.replace(key, new).as_ref().is_some_and(is_backend) || is_sent {
+            self.followers.mark(&Item::Instance(key.to_owned()));
+        }
+    }
+
+    fn changes_for(&self, follower: &mut Follower) -> Update {
+        let mut update = Update::default();
+        match follower.pending.replace(BTreeSet::new()) {
+            Some(items) => {
+                items.into_iter().for_each(|it| self.add(it, &follower.gateway, &mut update));
+            }
+            None => {
+                self.all_items().for_each(|it| self.add(it, &follower.gateway, &mut update));
+                update.removed_routes.clear();
+                update.awaited_agents = self.awaited_agents.iter().cloned().collect();
+                update.reset = true;
+            }
+        }
+        let Hello { http_port, https_port, .. } = follower.gateway.hello;
+        let taken =
+            [http_port, https_port].into_iter().filter(|it| self.instances.published.has(it));
+        let cluster = Cluster { masters: self.masters.clone(), published_ports: taken.collect() };
+        if update.reset || cluster != follower.cluster {
+            (follower.cluster, update.cluster) = (cluster.clone(), Some(cluster));
+        }
+        update
+    }
+
+    fn all_items(&self) -> impl Iterator<Item = Item> {
+        let routes = self.routes.all.keys().cloned().map(Item::Route);
+        let grants = self.objects.list(Domain::KIND.name, None);
+        let instances = self.routes.backends.members().flat_map(|it| self.instances.keys_of(it));
+        routes
+            .chain(grants.map(|it| Item::Reserved(it.key.name.clone())))
+            .chain(instances.cloned().map(Item::Instance))
+            .chain(self.certificates.shown.keys().cloned().map(Item::Certificate))
+            .chain(self.challenges.keys().cloned().map(Item::Challenge))
+    }
+
+    fn add(&self, item: Item, gateway: &Gateway, update: &mut Update) {
+        match item {
+            Item::Route(key) => {
+                match self.routes.all.get(&key).and_then(|it| it.message(gateway)) {
+                    Some(route) => update.routes.push(route),
+                    None => update.removed_routes.push(link_key(&key)),
+                }
+            }
+            Item::Reserved(name) => match self.routes.reservation(&name, &self.objects) {
+                Some(route) => update.routes.push(route),
+                None => update.removed_routes.push(reservation_key(&name)),
+            },
+            Item::Instance(key) => {
+                match self.instances.all.get(&key).filter(|it| self.routes.backends.has(&it.app)) {
+                    Some(task) => update.instances.push(instances::message(&task.entry, &task.app)),
+                    None => update.removed_instances.push(key),
+                }
+            }
+            Item::SettledAgent(agent) => update.settled_agents.push(agent),
+            Item::Certificate(key) => match self.certificates.message(&key) {
+                Some(certificate) => update.certificates.push(certificate),
+                None => update.removed_certificates.push(link_key(&key)),
+            },
+            Item::Challenge(domain) => match self.challenges.get(&domain) {
+                Some(challenge) => update.challenges.push(challenge.clone()),
+                None => update.removed_challenges.push(domain),
+            },
+        }
+    }
+}
+
+/// Inserts or removes, and returns the previous value.
+fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) -> Option<V> {
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    }
+}
