@@ -1,0 +1,234 @@
+//! The URLs of each route, and why requests don't reach its apps.
+
+use std::collections::BTreeMap;
+
+use meros_gateway_link::{Instance, Port};
+use meros_objects::Key;
+use meros_objects::kinds::acme::AcmeCertificate;
+use meros_objects::kinds::route::{Backend, Route, Rule};
+use serde::Serialize;
+
+use super::{CertificateView, GatewayView, Trouble, Viewer};
+use crate::followers::Gateway;
+use crate::routes::Routed;
+use crate::shadows::{Match, Shadows};
+use crate::{Snapshot, instances};
+
+/// Of one route.
+const PROBLEMS_MAX: usize = 10;
+
+#[derive(Debug, Serialize)]
+pub struct RouteView {
+    pub name: String,
+    pub namespace: String,
+    pub owner: String,
+    /// `active`, `degraded`, `no gateway`, or `failed` if it gets no request for another reason.
+    pub state: &'static str,
+    /// Those at which a gateway takes its requests.
+    pub addresses: Vec<AddressView>,
+    pub backends: Vec<BackendView>,
+    pub problems: Vec<String>,
+    /// It has only groups that no gateway serves, as with the labels of an app behind marathon-lb.
+    #[serde(skip)]
+    is_for_others: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub struct AddressView {
+    pub url: String,
+    /// The state of the domain's certificate, or `none`.
+    pub certificate: &'static str,
+    #[serde(skip)]
+    pub(super) certificate_key: Option<Key>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct BackendView {
+    pub framework: String,
+    pub app: String,
+    pub weight: u32,
+    pub instances: usize,
+    pub ready: usize,
+}
+
+struct Context<'a> {
+    snapshot: &'a Snapshot,
+    viewer: &'a Viewer<'a>,
+    /// Without draining ones.
+    gateways: Vec<(&'a Gateway, &'a GatewayView)>,
+    certificates: &'a BTreeMap<Key, CertificateView>,
+    shadows: Shadows<'a>,
+}
+
+impl Snapshot {
+    /// `gateways` is in the order of the snapshot's.
+    pub(super) fn route_views(
+        &self,
+        viewer: &Viewer<'_>,
+        gateways: &[GatewayView],
+        certificates: &BTreeMap<Key, CertificateView>,
+    ) -> Vec<RouteView> {
+        let all = || self.routes.values().map(AsRef::as_ref);
+        let shown = Vec::from_iter(all().filter(|it: &&Routed| {
+            viewer.app.is_none_or(|app| it.spec.backends.iter().any(|it| it.app == app))
+                && (viewer.sees)(&it.key)
+        }));
+        let gateways = self.gateways.iter().map(|it| &it.0).zip(gateways);
+        let gateways = gateways.filter(|it| !it.0.state.draining).collect();
+        let shadows = Shadows::new(&shown, all());
+        let cx = Context { snapshot: self, viewer, gateways, certificates, shadows };
+        shown.iter().map(|it| cx.route(it)).collect()
+    }
+}
+
+impl Context<'_> {
+    fn route(&self, route: &Routed) -> RouteView {
+        let Routed { key, spec, refused } = route;
+        let has_gateway =
+            spec.rules.iter().any(|rule| self.gateways.iter().any(|it| it.0.serves(rule)));
+        let has_only_groups = spec.rules.iter().all(|it| !it.groups.is_empty());
+        let mut view = RouteView {
+            name: key.name.clone(),
+            namespace: key.namespace.clone(),
+            owner: spec.owner.clone(),
+            state: "",
+            addresses: Vec::new(),
+            backends: Vec::new(),
+            problems: Vec::new(),
+            is_for_others: !has_gateway && has_only_groups && !spec.owner.is_empty(),
+        };
+        let grants = &self.snapshot.objects;
+        for why in refused.iter().filter_map(|it| grants.check_domain_use(it, &key.namespace).err())
+        {
+            view.note(why);
+        }
+        for rule in spec.rules.iter().filter(|it| route.domains_of(it).next().is_some()) {
+            self.add_rule(route, rule, &mut view);
+        }
+        let mut is_reachable = false;
+        for backend in &spec.backends {
+            is_reachable |= self.add_backend(route, backend, &mut view) && backend.weight > 0;
+        }
+        if spec.backends.iter().all(|it| it.weight == 0) {
+            view.note("all its apps have the weight 0".to_owned());
+        }
+        view.state = match view.problems.is_empty() {
+            true => "active",
+            false if !has_gateway => "no gateway",
+            false if view.addresses.is_empty() || !is_reachable => "failed",
+            false => "degraded",
+        };
+        view
+    }
+
+    fn add_rule(&self, route: &Routed, rule: &Rule, view: &mut RouteView) {
+        let serving = || self.gateways.iter().filter(|it| it.0.serves(rule));
+        if self.gateways.is_empty() {
+            view.note("no gateway is connected: start one with `meros gateway`".to_owned());
+        } else if serving().next().is_none() {
+            view.note(format!("no gateway serves the group {}", rule.groups.join(" or ")));
+        }
+        for (gateway, GatewayView { hostname, problems, .. }) in serving() {
+            let hello = &gateway.hello;
+            let ports =
+                [(hello.http_port, gateway.http_port()), (hello.https_port, gateway.https_port())];
+            for (port, _) in ports.into_iter().filter(|it| it.0 != 0 && it.1.is_none()) {
+                let cause = problems.iter().find(|it| it.contains(&port.to_string()));
+                let cause = cause.map(|it| format!(": {it}")).unwrap_or_default();
+                view.note(format!("port {port} isn't open at the gateway on {hostname}{cause}"));
+            }
+        }
+        let http = serving().find_map(|it| it.0.http_port());
+        let https = serving().find_map(|it| it.0.https_port());
+        for domain in route.domains_of(rule) {
+            let shown = self.snapshot.certificates.of_domain(domain).map(|it| it.0.clone());
+            let needs_https = rule.redirect_to_https == Some(true) || http.is_none();
+            let origin = match (http, https.filter(|_| shown.is_some() || needs_https)) {
+                (_, Some(443)) => format!("https://{domain}"),
+                (_, Some(port)) => format!("https://{domain}:{port}"),
+                (Some(80), None) => format!("http://{domain}"),
+                (Some(port), None) => format!("http://{domain}:{port}"),
+                (None, None) => continue,
+            };
+            let key = shown.unwrap_or_else(|| Key::of::<AcmeCertificate>("", domain));
+            let certificate = self.certificates.get(&key).map_or("none", |it| it.state);
+            if needs_https && certificate == "none" {
+                view.note(format!("{domain} is only served over HTTPS, and has no certificate"));
+            }
+            for one in Match::all(route, rule) {
+                let (url, certificate_key) = (format!("{origin}{}", one.path), Some(key.clone()));
+                match self.shadows.winner_over(domain, one) {
+                    Some(other) => {
+                        view.note(format!("the route {} takes all requests for {url}", other.name));
+                    }
+                    None => view.addresses.push(AddressView { url, certificate, certificate_key }),
+                }
+            }
+        }
+    }
+
+    /// Returns false if it has instances, and no rule can reach any.
+    fn add_backend(&self, route: &Routed, backend: &Backend, view: &mut RouteView) -> bool {
+        let (key, app) = (route.app_of(backend), &backend.app);
+        let tasks = (self.viewer.tasks_of)(&key);
+        let all = Vec::from_iter(tasks.iter().map(|it| instances::message(it, &key)));
+        for rule in route.spec.rules.iter().filter(|_| !all.is_empty()) {
+            let port = match &*rule.port_name {
+                "" => format!("TCP port at position {}", rule.port_index),
+                name => format!("TCP port named {name}"),
+            };
+            match all
+                .iter()
+                .filter_map(|it| port_of(it, rule))
+                .map(|it| it.address.is_empty())
+                .min()
+            {
+                None => view.note(format!("{app} has no {port}")),
+                Some(true) => view
+                    .note(format!("gateways can't reach the {port} of {app}: give it a host port")),
+                Some(false) => {}
+            }
+        }
+        // An app with a route of its own shows its state itself, and may be suspended.
+        if all.is_empty()
+            && route.spec.owner.is_empty()
+            && backend.weight > 0
+            && !backend.starts_on_demand
+        {
+            view.note(format!("{app} has no running instance in the namespace {}", key.namespace));
+        }
+        let reachable = Vec::from_iter(all.iter().filter(|instance| {
+            let mut ports = route.spec.rules.iter().filter_map(|it| port_of(instance, it));
+            ports.any(|it| !it.address.is_empty())
+        }));
+        view.backends.push(BackendView {
+            framework: key.framework,
+            app: key.app,
+            weight: backend.weight,
+            instances: all.len(),
+            ready: reachable.iter().filter(|it| it.ready == Some(true)).count(),
+        });
+        all.is_empty() || !reachable.is_empty()
+    }
+}
+
+impl RouteView {
+    fn note(&mut self, problem: String) {
+        if self.problems.len() < PROBLEMS_MAX && !self.problems.contains(&problem) {
+            self.problems.push(problem);
+        }
+    }
+
+    pub(super) fn trouble(&self) -> Option<Trouble> {
+        let detail = self.problems.first().filter(|_| !self.is_for_others)?.clone();
+        let name = Key::of::<Route>(&self.namespace, &self.name).title();
+        Some(Trouble { kind: "route", name, state: self.state, detail })
+    }
+}
+
+fn port_of<'a>(instance: &'a Instance, rule: &Rule) -> Option<&'a Port> {
+    match &*rule.port_name {
+        "" => instance.ports.get(usize::from(rule.port_index)),
+        name => instance.ports.iter().find(|it| it.name == name),
+    }
+}
