@@ -1,7 +1,7 @@
 //! The gRPC service `meros.trust.v1.Enrolment`: issues certificates to hosts that join, and renews them.
 //! Every master provides it.
 //!
-//! A server chooses its host names when it joins. An agent gets none, so no client can take it for a server.
+//! A server chooses its host names when it joins. An agent or gateway gets none, so no client can take it for a server.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -112,6 +112,7 @@ impl Enrolment for EnrolmentService {
         let PublicKey { point, mut names } = checked(key)?;
         match party {
             Party::Agent => names = vec![holder_name(&certificate::holder_of(&point))],
+            Party::Gateway => names.clear(),
             _ => names.retain(|name| certificate::is_server_name(name)),
         }
         let certified = self.certify(party, &point, &names)?;
@@ -133,6 +134,9 @@ impl Enrolment for EnrolmentService {
             // Release 0.2.0 put host names into them.
             names.retain(|name| certificate::is_reserved(name));
             names.truncate(1);
+        }
+        if shown.party() == Party::Gateway {
+            names.clear();
         }
         for name in &names {
             if !self.may_have(&shown, name)? {
