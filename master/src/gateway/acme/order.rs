@@ -1,0 +1,140 @@
+//! One order, from the request over the challenge at the gateways to the certificate.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use instant_acme::{
+    Account, AuthorizationStatus, ChallengeHandle, ChallengeType, Error, Identifier, NewOrder,
+    OrderStatus, RetryPolicy,
+};
+use meros_gateway_link::{Certificate, Challenge};
+use meros_master_routing::orders::{Failure, Order};
+use meros_master_routing::pem::Bundle;
+use meros_objects::Object;
+use meros_objects::kinds::acme::ChallengeKind;
+use rcgen::{CertificateParams, CustomExtension, DistinguishedName, KeyPair};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::account;
+use super::client::Client;
+use crate::gateway::handle::{Gateways, now};
+
+/// Longer than it takes to drop a silent gateway.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+const ORDER_TIMEOUT: Duration = Duration::from_mins(10);
+const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_mins(4));
+
+pub(super) struct Issued {
+    /// The chain and the key.
+    pub(super) pem: String,
+    pub(super) bundle: Bundle,
+}
+
+pub(super) async fn place(
+    gateways: &Gateways,
+    account: &Object,
+    order: &Order,
+) -> Result<Issued, Failure> {
+    let client = Client::new(&account.spec().unwrap_or_default()).await?;
+    let credentials = account::credentials_of(&gateways.secrets, account).await;
+    let credentials = credentials.map_err(|it| it.to_string())?;
+    let ordering =
+        async { obtain(gateways, &account::open(&client, &credentials).await?, order).await };
+    let outcome = timeout(ORDER_TIMEOUT, ordering).await.unwrap_or(Err(Error::Timeout(None)));
+    gateways.change(|it| it.set_challenge(&order.domain, None));
+    let pem = outcome.map_err(|it| client.failure(&it))?;
+    let bundle = Bundle::parse(&pem)?;
+    bundle.check_dates(now())?;
+    match bundle.names.contains(&order.domain) {
+        true => Ok(Issued { pem, bundle }),
+        false => Err("the authority has sent a certificate for other names".to_owned().into()),
+    }
+}
+
+async fn obtain(gateways: &Gateways, account: &Account, wanted: &Order) -> Result<String, Error> {
+    let names = [Identifier::Dns(wanted.domain.clone())];
+    let mut order = account.new_order(&NewOrder::new(&names)).await?;
+    answer_challenge(gateways, &mut order, wanted).await?;
+    match order.poll_ready(&POLLING).await? {
+        OrderStatus::Ready => {}
+        _ => {
+            return Err(cause_of_refusal(&mut order)
+                .await
+                .unwrap_or(other("the authority has refused the order")));
+        }
+    }
+    let (mut params, key) = new_key(&wanted.domain)?;
+    params.distinguished_name = DistinguishedName::new();
+    let request = params.serialize_request(&key).map_err(other)?;
+    order.finalize_csr(request.der()).await?;
+    let (chain, key) =
+        (order.poll_certificate(&POLLING).await?, BASE64_STANDARD.encode(key.serialize_der()));
+    Ok(format!("{chain}\n-----BEGIN PRIVATE KEY-----\n{key}\n-----END PRIVATE KEY-----\n"))
+}
+
+/// The authority may remember an earlier one, and ask for none.
+async fn answer_challenge(
+    gateways: &Gateways,
+    order: &mut instant_acme::Order,
+    wanted: &Order,
+) -> Result<(), Error> {
+    let mut all = order.authorizations();
+    let first = all.next().await.transpose()?;
+    let Some(mut open) = first.filter(|it| it.status == AuthorizationStatus::Pending) else {
+        return Ok(());
+    };
+    let offered = open.challenge(match wanted.challenge {
+        ChallengeKind::Http => ChallengeType::Http01,
+        ChallengeKind::TlsAlpn => ChallengeType::TlsAlpn01,
+    });
+    let mut challenge =
+        offered.ok_or_else(|| other("the authority doesn't offer this kind of challenge"))?;
+    let answer = answer_to(&challenge, wanted)?;
+    let (mut reported, latest) = (gateways.reported.subscribe(), Instant::now() + APPLY_TIMEOUT);
+    gateways.change(|it| it.set_challenge(&wanted.domain, Some(answer)));
+    loop {
+        let applied = gateways.routing().check_challenge(&wanted.domain);
+        match applied {
+            Ok(()) => return challenge.set_ready().await,
+            Err(why) if Instant::now() >= latest => return Err(other(why)),
+            Err(_) => _ = timeout_at(latest, reported.changed()).await,
+        }
+    }
+}
+
+fn answer_to(challenge: &ChallengeHandle<'_>, order: &Order) -> Result<Challenge, Error> {
+    let (domain, proof) = (order.domain.clone(), challenge.key_authorization());
+    if order.challenge == ChallengeKind::Http {
+        let (token, key_authorization) = (challenge.token.clone(), proof.as_str().to_owned());
+        return Ok(Challenge { domain, token, key_authorization, certificate: None });
+    }
+    // RFC 8737, 3.
+    let (mut params, key) = new_key(&domain)?;
+    params.custom_extensions = vec![CustomExtension::new_acme_identifier(proof.digest().as_ref())];
+    let certificate = Some(Certificate {
+        key: domain.clone(),
+        names: vec![domain.clone()],
+        chain: vec![params.self_signed(&key).map_err(other)?.der().to_vec()],
+        private_key: key.serialize_der(),
+    });
+    Ok(Challenge { domain, certificate, ..Challenge::default() })
+}
+
+/// Only the challenge says why a validation has failed.
+async fn cause_of_refusal(order: &mut instant_acme::Order) -> Option<Error> {
+    let mut all = order.authorizations();
+    let first = all.next().await?.ok()?;
+    first.challenges.iter().find_map(|it| it.error.clone()).map(Error::Api)
+}
+
+fn new_key(domain: &str) -> Result<(CertificateParams, KeyPair), Error> {
+    Ok((
+        CertificateParams::new([domain.to_owned()]).map_err(other)?,
+        KeyPair::generate().map_err(other)?,
+    ))
+}
+
+fn other(why: impl ToString) -> Error {
+    Error::Other(why.to_string().into())
+}
