@@ -29,6 +29,7 @@ use crate::backup::scheduled::{self, Turns};
 use crate::config::Config;
 use crate::connections::Connections;
 use crate::front::Directory;
+use crate::gateway::{self, Gateways};
 use crate::identity::Identity;
 use crate::limits::RateLimit;
 use crate::log::raft::{LeaderLog, Node, RaftStatus, Registry};
@@ -93,9 +94,12 @@ impl Leadership {
             performing.perform(effect);
         })?;
 
+        let gateways = Gateways::new(Arc::clone(&secrets), connections.changes.clone());
+        let routing = Arc::clone(&gateways).run(endpoints.clone(), node.membership());
         let (views, rendering) = Views::start(ViewSource {
             masters: node.clone(),
             store_usage: store.usage(),
+            gateways: Arc::clone(&gateways),
             objects: secrets.objects().clone(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
@@ -132,6 +136,7 @@ impl Leadership {
             store,
             endpoints,
             readiness,
+            gateways,
             networks,
             namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
             secrets,
@@ -146,6 +151,7 @@ impl Leadership {
         tasks.spawn(stopping.clone().run_until_cancelled_owned(feed.run(reports)));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(Arc::clone(&api.namespaces).run()));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(leading_networks));
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(routing));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(tending_volumes));
         let backing_up = scheduled::start_runs(Arc::clone(&api));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(backing_up));
@@ -180,7 +186,8 @@ impl Leadership {
             }
         }
         info!(id = %identity.id, term, "this master leads");
-        let routes = Routes::new(links).add_service(members).add_service(volumes).prepare();
+        let routes = Routes::new(links).add_service(members).add_service(volumes);
+        let routes = routes.add_service(gateway::service(Arc::clone(&api))).prepare();
         let handlers = Handlers { http: api::filter(api), agents: AgentHandler::Local(routes) };
         Ok((Self { term, runner, connections, rendering, tasks, stopping }, handlers))
     }

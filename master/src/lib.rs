@@ -10,7 +10,7 @@
 //! gRPC. `connections` delivers the core's effects. The other masters redirect to the leader
 //! (`standby`). `store` is the state store for frameworks, which is independent of the core.
 //! `services` is the endpoint table, which all masters serve. `networks` has the members of networks across hosts.
-//! `front` forwards requests to the other roles.
+//! `front` forwards requests to the other roles. `gateway` gives the gateways their routes and certificates.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
@@ -37,6 +37,7 @@ mod agents;
 mod api;
 mod api_tokens;
 mod front;
+mod gateway;
 mod namespaces;
 mod networks;
 mod objects;

@@ -15,6 +15,7 @@ use crate::api::views::Views;
 use crate::backup::scheduled::Turns;
 use crate::connections::Connections;
 use crate::front::Directory;
+use crate::gateway::Gateways;
 use crate::identity::Identity;
 use crate::log::raft::{Node, Registry};
 use crate::metrics::{Counter, Counters};
@@ -42,6 +43,7 @@ pub(crate) struct Api {
     pub(crate) directory: Directory,
     pub(crate) endpoints: Hub,
     pub(crate) readiness: Reports,
+    pub(crate) gateways: Arc<Gateways>,
     pub(crate) secrets: Arc<Secrets>,
     pub(crate) namespaces: Arc<NamespaceFeed>,
     pub(crate) networks: Arc<Networks>,
@@ -140,9 +142,11 @@ pub(crate) mod tests {
         let masters = crate::log::raft::tests::single_member();
         let store = crate::store::tests::single_member();
         let secrets = Secrets::for_tests(&store, &masters).await;
+        let gateways = Gateways::new(Arc::clone(&secrets), connections.changes.clone());
         let (views, _) = Views::start(ViewSource {
             masters: masters.clone(),
             store_usage: store.usage(),
+            gateways: Arc::clone(&gateways),
             objects: secrets.objects().clone(),
             inbox: runner.inbox(),
             connections: Arc::clone(&connections),
@@ -167,6 +171,7 @@ pub(crate) mod tests {
             subscriptions: Subscriptions::default(),
             counters,
             views,
+            gateways,
             pattern_limits,
             backup_turns: Turns::default(),
             roles: RoleClient::new(masters.identities()),

@@ -53,6 +53,7 @@ pub(crate) struct Views {
 pub(crate) struct ViewSource {
     pub(crate) masters: Node<Registry>,
     pub(crate) store_usage: watch::Receiver<meros_master_store::Usage>,
+    pub(crate) gateways: Arc<crate::gateway::Gateways>,
     pub(crate) objects: crate::objects::Objects,
     pub(crate) inbox: Inbox<Input>,
     pub(crate) connections: Arc<Connections>,

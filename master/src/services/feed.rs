@@ -115,7 +115,9 @@ impl Feed {
                     tokio::task::spawn_blocking(move || (deriver.take_update(), deriver));
                 let (update, returned) = deriving.await.ok()?;
                 deriver = returned;
+                let is_whole = update.reset;
                 self.hub.send(Order::Apply(update)).await;
+                self.hub.derived.send_if_modified(|()| is_whole);
                 sleep(UPDATE_INTERVAL).await;
             }
             tokio::select! {

@@ -1,16 +1,19 @@
 //! The task that owns a master's endpoint table, and the handle to it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use meros_proto::services::{Filter, WatchRequest};
 use meros_services::Entry;
 use meros_services::liveness::Report;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::heartbeats::Arrivals;
 use super::hub_state::{HubState, Order};
+use super::subscribers::{Delivery, Subscriber, SubscriberId};
 
 /// The longest that agents' heartbeats wait for the hub. It is shorter than the turns of its own heartbeats.
 const TURN_MAX: Duration = Duration::from_millis(250);
@@ -19,6 +22,8 @@ const TURN_MAX: Duration = Duration::from_millis(250);
 const PAUSE_PER_MESSAGE: Duration = Duration::from_micros(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 const ORDERS_MAX: usize = 4_096;
+/// Updates that may wait for a subscriber in this process.
+const OWN_QUEUE_MAX: usize = 1_024;
 
 #[derive(Clone)]
 pub(crate) struct Hub {
@@ -26,6 +31,9 @@ pub(crate) struct Hub {
     /// Cancelled by the first reader. Until then a leader derives nothing.
     pub(super) wanted: CancellationToken,
     pub(super) arrivals: Arrivals,
+    /// Changes when this master, as the leader, has derived a whole table.
+    pub(super) derived: watch::Sender<()>,
+    last_id: Arc<AtomicU64>,
 }
 
 impl Hub {
@@ -33,8 +41,9 @@ impl Hub {
     pub(crate) fn new() -> (Self, impl Future<Output = ()>) {
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
         let arrivals = Arrivals::default();
+        let (wanted, derived, last_id) = Default::default();
         (
-            Self { orders, wanted: CancellationToken::new(), arrivals: arrivals.clone() },
+            Self { orders, wanted, arrivals: arrivals.clone(), derived, last_id },
             run(inbox, arrivals),
         )
     }
@@ -59,6 +68,31 @@ impl Hub {
         let (reply, count) = oneshot::channel();
         self.send(Order::Awaited(reply)).await;
         count.await.unwrap_or_default()
+    }
+
+    /// Waits until the table is a new leader's own. The copy that it had as a standby may lack the latest tasks,
+    /// without naming their agents as awaited.
+    pub(crate) fn next_derivation(&self) -> impl Future<Output = ()> + use<> {
+        let (wanted, mut derived) = (self.wanted.clone(), self.derived.subscribe());
+        async move {
+            wanted.cancel();
+            // Fails only while the role stops.
+            let _ = derived.changed().await;
+        }
+    }
+
+    /// All endpoints, and then their changes, until the receiver falls behind or is dropped.
+    pub(crate) async fn subscribe(&self) -> mpsc::Receiver<Delivery> {
+        let (id, (queue, deliveries)) = (self.next_id(), mpsc::channel(OWN_QUEUE_MAX));
+        let filter = Some(Filter { all: true, ..Filter::default() });
+        self.send(Order::Subscribe(id, Subscriber { queue, exceeded: CancellationToken::new() }))
+            .await;
+        self.send(Order::Request(id, WatchRequest { filter, ..WatchRequest::default() })).await;
+        deliveries
+    }
+
+    pub(super) fn next_id(&self) -> SubscriberId {
+        self.last_id.fetch_add(1, Ordering::Relaxed)
     }
 
     pub(super) async fn send(&self, order: Order) {

@@ -1,7 +1,6 @@
 //! The gRPC service `meros.services.v1.Endpoints`.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
@@ -36,7 +35,6 @@ pub(crate) struct EndpointService {
     hub: Hub,
     guard: Guard,
     identities: Identities,
-    last_id: AtomicU64,
 }
 
 /// Where requests come from.
@@ -51,7 +49,7 @@ pub(crate) fn service(
     guard: Guard,
     identities: Identities,
 ) -> EndpointsServer<EndpointService> {
-    let service = EndpointService { hub, guard, identities, last_id: 0.into() };
+    let service = EndpointService { hub, guard, identities };
     EndpointsServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
 }
 
@@ -76,7 +74,7 @@ impl Endpoints for EndpointService {
         }
         let viewer = self.admit(connection, &extensions, &filter)?;
 
-        let id = self.last_id.fetch_add(1, Ordering::Relaxed);
+        let id = self.hub.next_id();
         let ((queue, deliveries), exceeded) = (mpsc::channel(QUEUE_MAX), CancellationToken::new());
         self.hub.wanted.cancel();
         self.hub.send(Order::Subscribe(id, Subscriber { queue, exceeded: exceeded.clone() })).await;

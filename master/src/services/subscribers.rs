@@ -58,6 +58,13 @@ impl Delivery {
     }
 }
 
+impl From<Delivery> for meros_master_routing::Endpoints {
+    fn from(Delivery { update, entries, removed }: Delivery) -> Self {
+        let Update { reset, awaited_agents, settled_agents, .. } = update;
+        Self { reset, awaited_agents, settled_agents, entries, removed }
+    }
+}
+
 impl Subscribers {
     pub(super) fn add(&mut self, id: SubscriberId, subscriber: Subscriber) {
         self.all.insert(id, Subscription { subscriber, filter: None, names: BTreeSet::new() });

@@ -1,6 +1,8 @@
 //! What each kind does when one of its objects is put or removed, one file each.
 
+mod acme;
 mod backup;
+mod certificate;
 mod domain;
 mod identity_provider;
 mod keyring;
@@ -97,6 +99,9 @@ pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(network::Hosts),
         Box::new(domain::Domains),
         Box::new(route::Routes),
+        Box::new(certificate::Certificates(Arc::clone(secrets))),
+        Box::new(acme::Accounts(Arc::clone(secrets))),
+        Box::new(acme::Certificates),
         Box::new(token::Tokens),
         Box::new(user_group::UserGroups),
         Box::new(identity_provider::IdentityProviders(Arc::clone(secrets))),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_objects::kinds::backup_destination::Destination;
+use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Kind, Object, Spec, Table, kinds};
@@ -160,8 +161,10 @@ fn check_outside_members(table: &Table, name: &str) -> Result<(), ObjectError> {
     }
 }
 
+/// Its grants of domains count too.
 fn first_object<'a>(table: &'a Table, name: &'a str) -> Option<&'a Arc<Object>> {
-    kinds::ALL.iter().find_map(|kind| table.list(kind.name, Some(name)).next())
+    let grant = || table.list(Domain::KIND.name, None).find(|it| it.spec["namespace"] == name);
+    kinds::ALL.iter().find_map(|kind| table.list(kind.name, Some(name)).next()).or_else(grant)
 }
 
 /// Removes one object of a namespace that is being removed. Returns false if there is none.

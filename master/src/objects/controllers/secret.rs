@@ -86,6 +86,12 @@ impl Controller for Values {
             let message = format!("{holder} uses the {} (secret-claim {claim})", old.key);
             return Err(ObjectError::Conflict(message));
         }
+        if let Some(user) = transaction.table.certificates_in(&old.key).next() {
+            return Err(ObjectError::Conflict(format!(
+                "the certificate {} uses the {}",
+                user.key.name, old.key
+            )));
+        }
         csi::rules::check_unused(transaction.table, &old.key)?;
         remove_values(transaction, old);
         Ok(())

@@ -1,0 +1,126 @@
+//! The routing of one leadership, which its sources, the gateways' streams and the API share.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use meros_access::Guard;
+use meros_master_routing::view::{View, Viewer};
+use meros_master_routing::{Routing, Snapshot};
+use meros_objects::Key;
+use meros_plugin_api::authz::{Action, Object};
+use meros_proto::caller::Caller;
+use meros_proto::time::Timestamp;
+use meros_runtime::clock::Clock;
+use meros_web::Changes;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::{acme, certificates, sources};
+use crate::connections::lock;
+use crate::log::raft::Membership;
+use crate::secrets::Secrets;
+use crate::services::Hub;
+
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) struct Gateways {
+    pub(super) secrets: Arc<Secrets>,
+    routing: Mutex<Routing>,
+    /// There may be something to send.
+    pub(super) changed: watch::Sender<()>,
+    /// A gateway has reported or left.
+    pub(super) reported: watch::Sender<()>,
+    /// There may be something to order.
+    pub(super) replan: Notify,
+    pages: Changes,
+}
+
+impl Gateways {
+    pub(crate) fn new(secrets: Arc<Secrets>, pages: Changes) -> Arc<Self> {
+        let (routing, changed, reported, replan) = Default::default();
+        Arc::new(Self { secrets, routing, changed, reported, replan, pages })
+    }
+
+    /// Keeps it current while this master leads. Call it before the endpoint table's feed starts.
+    pub(crate) fn run(
+        self: Arc<Self>,
+        hub: Hub,
+        membership: watch::Receiver<Membership>,
+    ) -> impl Future<Output = ()> {
+        let derived = hub.next_derivation();
+        async move {
+            let objects = self.secrets.objects();
+            objects.until_supported().await;
+            // Otherwise gateways would lose what the last leader has sent them.
+            while objects.catch_up().await.is_err() {
+                sleep(RETRY_PAUSE).await;
+            }
+            let mut tasks = JoinSet::new();
+            tasks.spawn(sources::follow_masters(Arc::clone(&self), membership));
+            tasks.spawn(sources::follow_objects(Arc::clone(&self)));
+            tasks.spawn(sources::follow_endpoints(Arc::clone(&self), hub, derived));
+            tasks.spawn(certificates::follow(Arc::clone(&self)));
+            tasks.spawn(acme::keep_certificates(self));
+            while tasks.join_next().await.is_some() {}
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        self.settled().snapshot(now())
+    }
+
+    /// What `caller` may see; `None` until a new leader has read everything. It takes time in proportion to the routes.
+    pub(crate) fn view(&self, guard: &Guard, caller: &Caller, app: Option<&str>) -> Option<View> {
+        let sees = |Key { kind, namespace, name }: &Key| {
+            let namespace = Some(namespace.as_str()).filter(|it| !it.is_empty());
+            guard.permits(caller, Action::ViewObject, Object::Stored { kind, namespace, name })
+        };
+        let viewer = Viewer { sees: &sees, app, tasks_of: &|app| self.routing().tasks_of(app) };
+        let is_complete = self.routing().is_complete();
+        is_complete.then(|| self.snapshot().view(&viewer))
+    }
+
+    pub(crate) async fn until(&self, holds: fn(&Routing) -> bool) {
+        let mut changed = self.changed.subscribe();
+        while !holds(&self.routing()) {
+            changed.changed().await.expect("the sender is in self");
+        }
+    }
+
+    pub(super) fn routing(&self) -> MutexGuard<'_, Routing> {
+        lock(&self.routing)
+    }
+
+    /// For those who read certificates.
+    pub(super) fn settled(&self) -> MutexGuard<'_, Routing> {
+        let mut routing = self.routing();
+        routing.settle(now());
+        routing
+    }
+
+    pub(super) fn change(&self, change: impl FnOnce(&mut Routing)) {
+        change(&mut self.routing());
+        self.changed.send_replace(());
+    }
+
+    /// The same for a change that may be large.
+    pub(super) async fn change_in_thread(
+        self: &Arc<Self>,
+        change: impl FnOnce(&mut Routing) + Send + 'static,
+    ) {
+        let own = Arc::clone(self);
+        // Fails only while the role stops.
+        let _ = tokio::task::spawn_blocking(move || own.change(change)).await;
+    }
+
+    /// Tells orders and pages that routes, certificates or gateways have changed.
+    pub(super) fn announce(&self) {
+        self.replan.notify_one();
+        self.pages.notify();
+    }
+}
+
+pub(super) fn now() -> Timestamp {
+    Clock::start().now().wall
+}

@@ -1,0 +1,146 @@
+//! The gRPC service `meros.gateway.v1.GatewayLink`.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt, stream};
+use meros_gateway_link::gateway_link_server::{GatewayLink, GatewayLinkServer};
+use meros_gateway_link::{Report, State, Update};
+use meros_master_routing::GatewayId;
+use meros_runtime::server::Connection;
+use meros_runtime::tls::Party;
+use prost::Message as _;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Request, Response, Status, Streaming};
+use tracing::info;
+
+use super::Gateways;
+use crate::api::Api;
+use crate::api::authorize::admits_agent;
+use crate::secrets::is_private;
+
+const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// A gateway reports every second, and is dropped after this time without a report.
+const SILENCE_SECONDS_MAX: u64 = 15;
+/// Enough for the traffic of 100,000 apps.
+const REPORT_BYTES_MAX: usize = 32 << 20;
+const HELLO_BYTES_MAX: usize = 16 << 10;
+const PROBLEMS_MAX: usize = 20;
+
+const JOIN_REQUIRED: &str = "the gateways of this cluster have certificates: start it with --join and a token for \
+    servers, as `meros join-token` prints it";
+const LOOPBACK_REQUIRED: &str = "gateways get private keys, so they need a cluster with certificates (meros master \
+    --init), or must connect to 127.0.0.1 with the right to register agents";
+
+pub(crate) struct GatewayService(Arc<Api>);
+
+/// One gateway's stream. Dropping it removes the gateway.
+struct Link {
+    api: Arc<Api>,
+    id: GatewayId,
+}
+
+pub(crate) fn service(api: Arc<Api>) -> GatewayLinkServer<GatewayService> {
+    GatewayLinkServer::new(GatewayService(api)).max_decoding_message_size(REPORT_BYTES_MAX)
+}
+
+#[tonic::async_trait]
+impl GatewayLink for GatewayService {
+    type FollowStream = Pin<Box<dyn Stream<Item = Result<Update, Status>> + Send>>;
+
+    async fn follow(
+        &self,
+        request: Request<Streaming<Report>>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        let (api, (_, extensions, mut reports)) = (&self.0, request.into_parts());
+        self.admit(extensions.get().ok_or_else(|| Status::internal("unknown connection"))?)?;
+        let mut first = next_report(&mut reports).await.unwrap_or_default();
+        let hello = first.hello.take().filter(|it| it.encoded_len() <= HELLO_BYTES_MAX);
+        let hello = hello
+            .ok_or_else(|| Status::invalid_argument("the first report needs a short hello"))?;
+        api.networks.confirm_leadership().await?;
+        info!(hostname = ?hello.hostname, "a gateway connected");
+        let id = api.gateways.routing().add_gateway(hello).map_err(Status::resource_exhausted)?;
+        let link = Link { api: Arc::clone(api), id };
+        link.take(first);
+        // In a task of its own, since the stream isn't polled while the gateway doesn't read.
+        let reading = AbortOnDropHandle::new(tokio::spawn(link.read(reports)));
+        let updates = stream::unfold(Arc::clone(&api.gateways), move |gateways| async move {
+            Some((Ok(next_update(&gateways, id).await?), gateways))
+        });
+        Ok(Response::new(Box::pin(updates.take_until(reading))))
+    }
+}
+
+impl GatewayService {
+    fn admit(&self, connection: &Connection) -> Result<(), Status> {
+        match connection.party {
+            Some(Party::Gateway | Party::Master) => Ok(()),
+            None if self.0.masters.identities().borrow().is_none() => {
+                let may = is_private(connection) && admits_agent(&self.0.guard, connection);
+                may.then_some(()).ok_or_else(|| Status::permission_denied(LOOPBACK_REQUIRED))
+            }
+            _ => Err(Status::unauthenticated(JOIN_REQUIRED)),
+        }
+    }
+}
+
+impl Link {
+    /// Returns when the gateway or this leadership has ended.
+    async fn read(self, mut reports: Streaming<Report>) {
+        let reading = async {
+            while let Some(report) = next_report(&mut reports).await {
+                self.take(report);
+            }
+        };
+        tokio::select! {
+            () = reading => {}
+            () = self.api.networks.ended() => {}
+        }
+    }
+
+    fn take(&self, Report { applied, state, traffic: _, hello: _ }: Report) {
+        let (gateways, has_state) = (&self.api.gateways, state.is_some());
+        gateways.routing().report(self.id, applied, state.map(bounded));
+        gateways.reported.send_replace(());
+        if has_state {
+            gateways.announce();
+        }
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        let gateways = &self.api.gateways;
+        gateways.routing().remove_gateway(self.id);
+        gateways.reported.send_replace(());
+        gateways.announce();
+    }
+}
+
+async fn next_report(reports: &mut Streaming<Report>) -> Option<Report> {
+    timeout(Duration::from_secs(SILENCE_SECONDS_MAX), reports.message()).await.ok()?.ok()?
+}
+
+async fn next_update(gateways: &Gateways, id: GatewayId) -> Option<Update> {
+    let (mut changed, latest) = (gateways.changed.subscribe(), Instant::now() + KEEP_ALIVE);
+    while Instant::now() < latest {
+        if let Some(update) = gateways.settled().next_update(id) {
+            return Some(update);
+        }
+        let _ = timeout_at(latest, changed.changed()).await;
+    }
+    gateways.routing().keep_alive(id)
+}
+
+fn bounded(state: State) -> State {
+    let short = |text: &String| format!("{text:.500}");
+    State {
+        http_address: short(&state.http_address),
+        https_address: short(&state.https_address),
+        problems: state.problems.iter().take(PROBLEMS_MAX).map(short).collect(),
+        draining: state.draining,
+    }
+}
