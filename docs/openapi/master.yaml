@@ -529,6 +529,93 @@ paths:
       responses:
         '200': {description: OK}
         default: {$ref: '#/components/responses/Error'}
+  /gateways:
+    get:
+      operationId: listGateways
+      summary: List the gateways, and the routes, domains and certificates that the caller may view
+      parameters:
+        - {name: app, in: query, schema: {type: string}, description: Only the routes to the app with this absolute id and their certificates}
+        - {name: only, in: query, schema: {type: string, enum: [attention]}, description: Leaves the other lists empty}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [gateways, routes, domains, certificates, attention]
+                properties:
+                  gateways:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        hostname: {type: string}
+                        version: {type: string}
+                        groups: {type: array, items: {type: string}}
+                        state: {type: string, enum: [active, idle, degraded, failed, draining]}
+                        http_address: {type: string, description: "IP:PORT, or empty while it isn't open"}
+                        https_address: {type: string}
+                        current: {type: boolean, description: "It has applied all routes and certificates"}
+                        problems: {type: array, items: {type: string}}
+                  routes:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string}
+                        namespace: {type: string}
+                        owner: {type: string, description: "The framework that derives it, or empty"}
+                        state: {type: string, enum: [active, degraded, failed, no gateway]}
+                        addresses:
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              url: {type: string}
+                              certificate: {type: string, description: "The certificate's state, or none"}
+                        backends:
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              framework: {type: string}
+                              app: {type: string}
+                              weight: {type: integer}
+                              instances: {type: integer}
+                              ready: {type: integer}
+                        problems: {type: array, items: {type: string}}
+                  domains:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string}
+                        namespace: {type: string}
+                  certificates:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string}
+                        namespace: {type: string}
+                        source: {type: string, enum: [secret, acme]}
+                        state: {type: string, enum: [pending, valid, expiring, expired, failed, unused]}
+                        domains: {type: array, items: {type: string}}
+                        expires: {type: string}
+                        next_order: {type: string}
+                        failures: {type: integer}
+                        problem: {type: string}
+                  attention:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        kind: {type: string, enum: [gateway, route, certificate]}
+                        name: {type: string}
+                        state: {type: string}
+                        detail: {type: string}
+        default: {$ref: '#/components/responses/Error'}
   /services:
     get:
       operationId: listServices

@@ -22,6 +22,7 @@ mod agent_lifecycle;
 mod auth;
 mod drains;
 pub(crate) mod files;
+mod gateways;
 pub(crate) mod logging;
 mod maintenance;
 mod masters;

@@ -62,6 +62,7 @@ async fn answer(api: Arc<Api>, request: Request) -> Response {
             super::auth::answer(&api, path, &request).unwrap_or_else(Rejection::into_response)
         }
         path if scheduled::PATHS.contains(&path) => scheduled::answer(&api, path, request).await,
+        "/gateways" => super::gateways::answer(api, request).await,
         "/services" => services::answer(&api, request).await,
         path @ ("/networks" | "/networks/why") => {
             networks::answer(&api, path, request).await.unwrap_or_else(Rejection::into_response)
@@ -155,7 +156,8 @@ pub fn has_endpoint(path: &str) -> bool {
         || ["/agents/labels", "/masters", "/priority-classes", "/services", "/sign-in", "/why"]
             .contains(&path)
         || ["/agents/cancel-drain", "/agents/drain", "/agents/drains"].contains(&path)
-        || ["/auth/can-i", "/auth/whoami", "/networks", "/networks/why"].contains(&path)
+        || ["/auth/can-i", "/auth/whoami", "/gateways", "/networks", "/networks/why"]
+            .contains(&path)
         || scheduled::PATHS.contains(&path)
         || path.starts_with("/quota/")
         || path.strip_prefix("/masters/").is_some_and(|order| {

@@ -11,6 +11,7 @@ const MAIN: &[(&str, &str)] = &[
     ("Apps", "/ui/apps"),
     ("Jobs", "/ui/jobs"),
     ("Services", "/ui/services"),
+    ("Routes", "/ui/routes"),
     ("Agents", "/ui/agents"),
     ("Namespaces", "/ui/namespaces"),
     ("Secrets and configs", "/ui/secrets"),

@@ -33,6 +33,9 @@ pub fn state(name: &str) -> Markup {
         }
         "failed" | "failing" | "error" | "lost" | "dropped" | "gone" | "down" => "bad",
         "unhealthy" | "unreachable" | "disconnected" | "disk full" | "Docker down" => "bad",
+        "valid" => "good",
+        "degraded" | "expiring" | "no gateway" => "warn",
+        "expired" => "bad",
         _ => "",
     };
     html! { span class={ "state " (tone) } { (name) } }

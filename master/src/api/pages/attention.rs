@@ -89,6 +89,11 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
             add(Some(problem), namespace.map_or("/ui/masters", |_| "/ui/volumes"), None);
         }
     }
+    for it in super::routes::view(cx).unwrap_or_default().attention {
+        let problem =
+            Problem { kind: it.kind, name: it.name, state: it.state.into(), detail: it.detail };
+        add(Some(problem), "/ui/routes", None);
+    }
     all
 }
 

@@ -1,0 +1,40 @@
+//! `GET /gateways` shows the gateways, and the routes, domains and certificates that the caller may view.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+use meros_master_routing::Routing;
+use meros_master_routing::view::View;
+use tokio::sync::Semaphore;
+use warp::reply::Response;
+
+use crate::api::request::Request;
+use crate::api::respond::Rejection;
+use crate::api::{Api, is_read, json, respond};
+
+/// How long a request waits for a new leader to read everything.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Answers that are rendered at once.
+static RENDERING: Semaphore = Semaphore::const_new(2);
+
+pub(crate) async fn answer(api: Arc<Api>, request: Request) -> Response {
+    if !is_read(&request.method) {
+        return Rejection::method("GET", &request.method).into_response();
+    }
+    let _ = tokio::time::timeout(WAIT_MAX, api.gateways.until(Routing::is_complete)).await;
+    let permit = RENDERING.acquire().await;
+    let render = move || {
+        let _permit = permit;
+        let mut view =
+            api.gateways.view(&api.guard, &request.caller, request.query.filled("app"))?;
+        if request.query.get("only") == Some("attention") {
+            view = View { attention: view.attention, ..View::default() };
+        }
+        Some(json(&request, serde_json::to_vec(&view).ok()?))
+    };
+    tokio::task::spawn_blocking(render).await.ok().flatten().unwrap_or_else(|| {
+        respond::text(StatusCode::SERVICE_UNAVAILABLE, "The leader hasn't read the routes yet")
+    })
+}
