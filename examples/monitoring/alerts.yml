@@ -51,6 +51,26 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations: {summary: 'The backup {{ $labels.backup }} has not succeeded for {{ $value | humanizeDuration }}.'}
+  - alert: MerosGatewayMissing
+    expr: max(meros_gateways_connected) < max(meros_gateways_connected offset 1h)
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: A gateway has lost the leader. See `meros gateway ls`.}
+  - alert: MerosGatewayFailing
+    expr: meros_gateways_with_problems > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: A gateway can't use a port or a certificate. See `meros gateway ls`.}
+  - alert: MerosCertificateFailing
+    expr: meros_gateways_certificates_failing > 0
+    for: 1h
+    labels: {severity: warning}
+    annotations: {summary: A certificate can't be ordered or read. See `meros certificate ls`.}
+  - alert: MerosCertificateExpiring
+    expr: meros_gateways_certificates_expiring > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations: {summary: A certificate is near or past its end. See `meros certificate ls`.}
   - alert: MerosDeploymentStuck
     expr: max(marathon_deployments_active_gauge) > 0
     for: 1h

@@ -16,6 +16,7 @@ mod objects;
 mod overview;
 mod ports;
 mod roles;
+mod routes;
 mod sandbox;
 mod search;
 mod services;
@@ -71,6 +72,7 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
         "" | "/ui" => overview::show,
         "/ui/search" => search::list,
         "/ui/services" => services::list,
+        "/ui/routes" => routes::list,
         "/ui/namespaces" => |cx| objects::list(cx, "Namespaces"),
         "/ui/volumes" => |cx| objects::list(cx, "Volumes"),
         "/ui/secrets" => |cx| objects::list(cx, "Secrets and configs"),
