@@ -6,6 +6,7 @@ use clap::{ArgMatches, FromArgMatches, Subcommand};
 
 use crate::arguments::{api_in, argument};
 use crate::commands::container;
+use crate::commands::gateway::{self, acme, certificate, domain, route};
 use crate::commands::join_token;
 use crate::commands::{
     agent, app, auth, backup, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
@@ -46,7 +47,21 @@ pub(crate) enum Verb {
     /// List, create or remove networks across hosts, their rules and pools; explain a connection
     #[command(subcommand)]
     Network(network::Order),
-    // These three go below the roles of the same names.
+    /// List, create or remove the routes by which gateways pass requests to apps
+    #[command(subcommand)]
+    Route(route::Order),
+    /// List, grant or revoke the domains of namespaces
+    #[command(subcommand)]
+    Domain(domain::Order),
+    /// List, create, renew or remove the certificates that gateways show
+    #[command(subcommand)]
+    Certificate(certificate::Order),
+    /// Set or show the authority that issues certificates for routes
+    #[command(subcommand)]
+    Acme(acme::Order),
+    // These four go below the roles of the same names.
+    #[command(subcommand)]
+    Gateway(gateway::Order),
     #[command(subcommand)]
     Agent(agent::Verb),
     #[command(subcommand)]
@@ -153,6 +168,11 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Container(verb) => container::run(verb).await,
         Verb::Service(order) => services::run(order).await,
         Verb::Network(order) => network::run(order).await,
+        Verb::Route(order) => route::run(order).await,
+        Verb::Domain(order) => domain::run(order).await,
+        Verb::Certificate(order) => certificate::run(order).await,
+        Verb::Acme(order) => acme::run(order).await,
+        Verb::Gateway(order) => gateway::run(order).await,
         Verb::Agent(verb) => agent::run(verb).await,
         Verb::Master(order) => masters::run(order).await,
         Verb::Marathon(verb) => marathon::run(verb).await,

@@ -92,7 +92,7 @@ pub(super) async fn set(flags: Flags) -> Result<(), Failure> {
     Ok(())
 }
 
-fn read(file: &Path) -> Result<String, Failure> {
+pub(super) fn read(file: &Path) -> Result<String, Failure> {
     let text = text_file::read(if file == Path::new("-") { Path::new("/dev/stdin") } else { file });
     let failed = |error| Failure::new(format!("{}: {error}", file.display()));
     text.map(|it| it.trim().to_owned()).map_err(failed)

@@ -13,6 +13,7 @@ pub(crate) mod debug;
 pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod frameworks;
+pub(crate) mod gateway;
 mod identity_provider;
 mod init;
 pub(crate) mod job;

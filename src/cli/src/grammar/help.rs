@@ -21,6 +21,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Settings of workloads", &["secret", "config", "volume", "backup", "network"]),
+    ("HTTPS", &["route", "domain", "certificate", "acme", "gateway"]),
     ("Set-up", &["init", "join", "join-token", "leave"]),
     (
         "Cluster",
@@ -42,7 +43,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 
 const RULES: &str = "\
 `meros NOUN --help` lists the verbs; ls, rm, inspect and ps are short for list, remove, show and tasks. \
-Nouns may be singular or plural. Without a verb they list, but master, agent and marathon start the role.";
+Nouns may be singular or plural. Without a verb they list, but master, agent, marathon and gateway start the role.";
 
 /// Commands that are in no group come last.
 pub(super) fn in_groups(root: Command) -> Command {

@@ -26,6 +26,10 @@ const NOUNS: &[(&str, &[&str])] = &[
     ("container", &["containers"]),
     ("service", &["services"]),
     ("network", &["networks"]),
+    ("route", &["routes"]),
+    ("domain", &["domains"]),
+    ("certificate", &["certificates", "cert", "certs"]),
+    ("gateway", &["gateways"]),
     ("agent", &["agents", "node", "nodes"]),
     ("master", &["masters"]),
     ("namespace", &["namespaces", "ns"]),
@@ -45,7 +49,7 @@ const NOUNS: &[(&str, &[&str])] = &[
 ];
 
 /// Without a verb these start the role, unless they are in the plural.
-const ROLES: [&str; 3] = ["master", "agent", "marathon"];
+const ROLES: [&str; 4] = ["master", "agent", "marathon", "gateway"];
 
 /// A verb, the alias that the help shows, and the others.
 const VERB_ALIASES: &[(&str, &str, &[&str])] = &[

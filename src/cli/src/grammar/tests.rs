@@ -31,6 +31,8 @@ fn all_spellings_lead_to_one_command() {
         ("agents,agents --wide --master m,agent ls,nodes,agent --context c list", "agent list"),
         ("drain a --gone,agent drain a,agents drain a", "agent drain"),
         ("agent --port 1", "agent"),
+        ("gateways,gateway ls", "gateway list"),
+        ("gateway --port 1", "gateway"),
         ("masters,master list", "master list"),
         ("master --port 1", "master"),
         ("ps -a,tasks,tasks list,tasks web --all,task -- kill", "task list"),

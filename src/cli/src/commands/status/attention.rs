@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::client::api::Api;
 use crate::cluster::agents::Agent;
 use crate::cluster::frameworks;
+use crate::cluster::routes::Routes;
 use crate::cluster::statuses::Status;
 use crate::commands::network::Hosts;
 use crate::commands::{backup, job};
@@ -86,6 +87,7 @@ pub(super) async fn find(
     all.extend(apps.iter().filter_map(of_app));
     all.extend(jobs.iter().filter_map(of_job));
     all.extend(findings.take("backups", backup::list::problems(master).await, false));
+    all.extend(findings.take("routes", Routes::attention(master).await, false));
     Findings { problems: all, ..findings }
 }
 

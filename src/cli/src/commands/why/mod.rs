@@ -80,7 +80,8 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let is_its_group = matches!(&found, Some(Ok(app)) if flags.top_group_of(app).is_some());
     if detail.is_none()
         && !is_its_group
-        && objects::run(&listing.cluster, name, listing.format).await
+        && (objects::run(&listing.cluster, name, listing.format).await
+            | super::gateway::explain(&master, name, listing.format).await)
     {
         return Ok(());
     }
