@@ -169,8 +169,9 @@ impl Change {
         if is_done {
             let addresses =
                 crate::output::print::with_progress("checking ports", ports.verify(shown)).await?;
+            let urls = super::routed::verify(&self.cluster, kept, sent).await?;
             follower.say_done(id);
-            for line in addresses.iter().filter(|_| !is_silent) {
+            for line in addresses.iter().chain(&urls).filter(|_| !is_silent) {
                 outln!("{line}");
             }
         }

@@ -16,6 +16,7 @@ mod published;
 pub(crate) mod removal;
 mod replace;
 mod rollback;
+mod routed;
 mod run;
 mod scale;
 mod settings;

@@ -9,6 +9,7 @@ use super::{list, removal};
 use crate::client::api::Api;
 use crate::cluster::apps::AppState;
 use crate::cluster::deployment::updated;
+use crate::cluster::routes::Routes;
 use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::tasks::shown_id;
 use crate::commands::network::{Addresses, Members};
@@ -44,6 +45,11 @@ pub(super) async fn run(
                 networks.clear();
             }
             print_facts(&state, &status, &definition, &networks);
+            let routes = Routes::of_app(&Api::master(master), state.id()).await;
+            facts::print([
+                ("url", routes.urls().join("\n")),
+                ("problem", routes.problems().join("\n")),
+            ]);
             outln!();
             print_tasks(&state, &members.into_addresses(), format);
         }

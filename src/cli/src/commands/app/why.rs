@@ -13,6 +13,7 @@ use crate::cluster::apps::{AppState, completed, given_up, giving_up};
 use crate::cluster::demand::Demands;
 use crate::cluster::deployment::updated;
 use crate::cluster::pulls::Pulls;
+use crate::cluster::routes::Routes;
 use crate::cluster::services::Services;
 use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::waiting;
@@ -70,6 +71,7 @@ async fn explain(
         }
         false => Vec::new(),
     };
+    let route_problems = Routes::of_app(&master, state.id()).await.problems();
     let network_problems = super::why_networks::problems(&cluster.master, &networks, app).await;
     let holds = holds(&master, marathon, state.id()).await;
     let absent = absent_agents(&master, &state).await;
@@ -89,6 +91,7 @@ async fn explain(
             "reasons": state.reasons(),
             "progress": app["progress"],
             "portProblems": port_problems,
+            "routeProblems": route_problems,
             "networkProblems": network_problems,
             "demand": holds,
             "delay": queued["delay"],
@@ -131,6 +134,7 @@ async fn explain(
         && failure["timestamp"].as_str() >= status.last_restart["at"].as_str();
     let reasons =
         reasons.chain(pulls).chain(restarts).chain(is_cause.then(|| state.last_failure()));
+    let reasons = reasons.chain(route_problems);
     for reason in reasons.chain(absent).chain(port_problems).chain(network_problems).chain(holds) {
         outln!("  {}", escape(&reason));
     }
