@@ -104,4 +104,5 @@ mod bad_apps;
 mod bad_calls;
 mod floods;
 mod garbage;
+mod gateway;
 mod limits;

@@ -143,6 +143,14 @@ async fn a_full_namespace_takes_nothing_from_another_and_can_recover() {
     let blog = Member::of(&home, &master, "blog").await;
     shop.put_secret().await;
     blog.put_secret().await;
+    for (member, name) in [(&shop, "shop"), (&blog, "blog")] {
+        admin(&home, &master, &format!("domain grant {name}.test {name}")).await;
+        let pem = crate::gateway::self_signed(&format!("{name}.test"), 2100).concat();
+        assert_eq!(
+            member.object("PUT", "secrets/tls", &json!({"spec": {"text": pem}})).await.0,
+            201
+        );
+    }
 
     let (empty, labels) = (shop.used_by_objects().await, json!({"note": "\"".repeat(4_000)}));
     let token = json!({"policies": ["viewer:shop"]});
@@ -154,6 +162,8 @@ async fn a_full_namespace_takes_nothing_from_another_and_can_recover() {
         ("secrets", json!({"text": "a"})),
         ("configs", json!({"text": "a"})),
         ("volumes", json!({})),
+        ("routes", json!({"rules": [{"domains": ["shop.test"]}], "backends": [{"app": "/a"}]})),
+        ("certificates", json!({"secret": "tls"})),
         ("backups", json!({"destination": "a", "volumes": ["a"], "cron": "@yearly"})),
     ];
     let namespaced = meros_objects::kinds::ALL.iter().filter(|it| it.is_namespaced);

@@ -1,0 +1,9 @@
+//! Routes, domains and certificates, from the command line through the leader and real gateways to `curl`.
+
+mod acme;
+mod pebble;
+mod routes;
+mod site;
+mod supplied;
+
+pub(crate) use supplied::self_signed;
