@@ -33,6 +33,7 @@ pub(crate) struct Show {
 }
 
 #[derive(Debug, clap::Args)]
+#[group(skip)]
 pub(crate) struct Remove {
     /// Their names
     #[arg(required = true, value_name = "NAME")]
