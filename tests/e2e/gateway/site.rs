@@ -82,10 +82,10 @@ impl Site {
     /// Runs an app that answers with its id.
     pub(super) async fn serve(&self, id: &str) {
         let mut app = crate::marathon::server(id, 1);
-        app["cmd"] = format!("exec meros serve --text {id}").into();
+        app["cmd"] = format!("exec {} serve --text {id}", env!("CARGO_BIN_EXE_meros")).into();
         // A busy machine would fail them.
         app["healthChecks"] = Value::Array(Vec::new());
-        self.admin(&format!("apply {} --monitor 0s", self.home.write("app.json", app))).await;
+        self.admin(&format!("apply -f {} --monitor 0s", self.home.write("app.json", app))).await;
     }
 
     /// Runs a command with `token`, or else as the cluster's admin.
