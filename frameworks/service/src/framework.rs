@@ -23,6 +23,8 @@ pub trait Framework: Send + Sync + 'static {
     const USES_JOURNAL: bool = false;
     /// Whether it wants offers of agents with GPUs.
     const USES_GPUS: bool = false;
+    /// The kinds of objects that it mirrors beyond the usual ones, if the masters show them.
+    const OPTIONAL_KINDS: &'static [meros_objects::Kind] = &[];
     /// Its state machine.
     type Core: Send + 'static;
     /// What the core handles.

@@ -4,6 +4,7 @@
 //! each event before requests can see it, so what a request has seen, the core knows when it handles that request.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -14,8 +15,9 @@ use meros_objects::kinds::secret_claim::SecretClaim;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Event, Key, Kind, Object, Spec};
 use meros_runtime::inbox::Inbox;
-use meros_sdk::http::{Method, StatusCode, Streaming};
+use meros_sdk::http::{Method, Response, StatusCode, Streaming};
 use meros_service_core::{AwaitedClaims, MasterEvent, Mirror, ObjectEvent};
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
@@ -39,6 +41,8 @@ const LINE_BYTES_MAX: usize = 1 << 30;
 pub struct Objects {
     mirror: Arc<watch::Sender<Mirror>>,
     master: Arc<OperatorClient>,
+    /// Further kinds, each with whether the masters show it.
+    optional: Arc<[(Kind, AtomicBool)]>,
 }
 
 /// Why there is no watch.
@@ -55,8 +59,29 @@ impl<E: std::fmt::Display> From<E> for Ended {
 }
 
 impl Objects {
-    pub(crate) fn new(master: Arc<OperatorClient>) -> Self {
-        Self { mirror: Arc::new(watch::Sender::default()), master }
+    pub(crate) fn new(master: Arc<OperatorClient>, optional: &[Kind]) -> Self {
+        let optional = optional.iter().map(|kind| (*kind, AtomicBool::new(false))).collect();
+        Self { mirror: Arc::new(watch::Sender::default()), master, optional }
+    }
+
+    /// Whether the mirror has the objects of one of the [optional kinds](crate::Framework::OPTIONAL_KINDS).
+    pub fn shows(&self, kind: Kind) -> bool {
+        self.optional.iter().any(|it| it.0.name == kind.name && it.1.load(Ordering::Acquire))
+    }
+
+    /// Replaces the object that has `version`, or removes it. Returns the master's refusal, if one comes.
+    /// Only the mirror tells of a success.
+    pub async fn write(&self, key: &Key, version: u64, spec: Option<Value>) -> Option<Response> {
+        let path = self.path_of(key)?;
+        let (method, path, body) = match spec {
+            Some(spec) => {
+                (Method::PUT, path, json!({"version": version, "spec": spec}).to_string())
+            }
+            None => (Method::DELETE, format!("{path}&version={version}"), String::new()),
+        };
+        let answer = self.master.send(method, &path, body.into()).await;
+        let answer = answer.inspect_err(|error| debug!(%error, %key, "an object was not written"));
+        answer.ok().filter(|it| !it.status.is_success())
     }
 
     /// Reads the mirror, which can't change meanwhile.
@@ -100,7 +125,7 @@ impl Objects {
     }
 
     async fn version(&self, key: &Key) -> Outcome<Option<u64>> {
-        let Ok(path) = path_of(key) else { return Ok(None) };
+        let Some(path) = self.path_of(key) else { return Ok(None) };
         let answer = self.master.send(Method::GET, &path, Vec::new()).await?;
         match answer.status {
             StatusCode::OK => Ok(Some(answer.json::<Object>()?.version)),
@@ -149,7 +174,11 @@ impl Objects {
         inbox: &Inbox<I>,
     ) -> Result<std::convert::Infallible, Ended> {
         let (mut all, mut streams) = (Vec::new(), Vec::new());
-        for (objects, lines) in try_join_all(KINDS.map(|kind| self.open(kind))).await? {
+        let (usual, optional) = tokio::try_join!(
+            try_join_all(KINDS.map(|kind| self.open(kind))),
+            self.open_optional(),
+        )?;
+        for (objects, lines) in usual.into_iter().chain(optional) {
             all.extend(objects);
             let next = |mut lines: Lines| async { Some((lines.next().await, lines)) };
             streams.push(Box::pin(stream::unfold(lines, next)));
@@ -162,6 +191,19 @@ impl Objects {
                 event => self.publish(ObjectEvent::Changed(event), inbox).await,
             }
         }
+    }
+
+    async fn open_optional(&self) -> Result<Vec<(Vec<Arc<Object>>, Lines)>, Ended> {
+        let mut all = Vec::new();
+        for (kind, is_shown) in &*self.optional {
+            let opened = match self.open(*kind).await {
+                Err(Ended::Absent | Ended::Refused(_)) => None,
+                other => Some(other?),
+            };
+            is_shown.store(opened.is_some(), Ordering::Release);
+            all.extend(opened);
+        }
+        Ok(all)
     }
 
     async fn open(&self, kind: Kind) -> Result<(Vec<Arc<Object>>, Lines), Ended> {
@@ -189,13 +231,14 @@ impl Objects {
             self.mirror.send_modify(|mirror| drop(mirror.apply(&event)));
         }
     }
-}
 
-/// The path and query of an object, if one can have this key.
-pub(crate) fn path_of(key: &Key) -> Outcome<String> {
-    let kind = KINDS.iter().find(|it| it.name == key.kind).ok_or("it isn't mirrored")?;
-    (kind.check_name)(&key.name)?;
-    Ok(format!("/objects/{}/{}?namespace={}", kind.plural, key.name, key.namespace))
+    /// The path and query of an object, if a mirrored one can have this key.
+    fn path_of(&self, key: &Key) -> Option<String> {
+        let mut kinds = KINDS.into_iter().chain(self.optional.iter().map(|it| it.0));
+        let kind = kinds.find(|it| it.name == key.kind)?;
+        (kind.check_name)(&key.name).ok()?;
+        Some(format!("/objects/{}/{}?namespace={}", kind.plural, key.name, key.namespace))
+    }
 }
 
 /// The events of one watch.

@@ -160,9 +160,9 @@ pub(crate) async fn lead<F: Framework>(
         claims,
     };
     let master = Arc::new(OperatorClient::new(calls.clone(), config.credential.as_ref()));
-    let writing = claims::write_all(Arc::clone(&master), claims_inbox);
+    let objects = Objects::new(Arc::clone(&master), F::OPTIONAL_KINDS);
+    let writing = claims::write_all(objects.clone(), claims_inbox);
     tasks.spawn(stopping.clone().run_until_cancelled_owned(writing));
-    let objects = Objects::new(Arc::clone(&master));
     let term = Arc::new(Term {
         event_hub,
         changes: Changes::default(),

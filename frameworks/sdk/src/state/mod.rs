@@ -21,7 +21,7 @@ mod transaction;
 
 pub use r#async::AsyncStore;
 pub use file::File;
-pub use masters::{Changes, Lease, Masters, Watch};
+pub use masters::{Changes, Lease, Masters, Watch, channel};
 pub use memory::Memory;
 pub use row::Row;
 pub use store::{StateError, StateStore};

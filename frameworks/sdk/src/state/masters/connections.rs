@@ -53,7 +53,11 @@ impl Connections {
     }
 }
 
-fn channel(address: &Address) -> Result<Channel, AddressError> {
+/// A gRPC channel to one master, which connects on first use.
+///
+/// # Errors
+/// The address or the settings for TLS can't be used.
+pub fn channel(address: &Address) -> Result<Channel, AddressError> {
     let malformed = |_| AddressError::Malformed(address.to_string());
     let endpoint = Endpoint::from_shared(address.url("")).map_err(malformed)?;
     let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);

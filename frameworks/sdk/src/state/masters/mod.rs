@@ -9,5 +9,6 @@ mod lease;
 mod watch;
 
 pub use client::Masters;
+pub use connections::channel;
 pub use lease::Lease;
 pub use watch::{Changes, Watch};
