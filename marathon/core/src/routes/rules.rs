@@ -1,0 +1,57 @@
+//! The rules of an app, and the ports that they lead to.
+
+use meros_objects::kinds::route::Rule;
+use meros_placement::HostPort;
+
+use super::haproxy;
+use crate::apps::{Protocol, RunSpec};
+use crate::ports::PortRequest;
+
+impl RunSpec {
+    /// A quick test that most apps without rules fail.
+    pub(crate) fn may_have_rules(&self) -> bool {
+        !self.routes.is_empty() || haproxy::labels(self).any(|it| it.0.ends_with("_VHOST"))
+    }
+
+    /// The rules of its route.
+    pub fn gateway_rules(&self) -> Vec<Rule> {
+        let mut rules = self.routes.clone();
+        rules.extend(haproxy::read(self).rules);
+        // Each container is a task with its own ports, so a position would select one in each.
+        for rule in rules.iter_mut().filter(|_| self.pod.is_some()) {
+            let name = self.port_of(rule).and_then(|it| it.name).unwrap_or_default();
+            (rule.port_name, rule.port_index) = (name.to_owned(), 0);
+        }
+        rules
+    }
+
+    /// A sentence for each of marathon-lb's labels that gateways don't follow.
+    pub fn label_notes(&self) -> Vec<String> {
+        haproxy::read(self).notes
+    }
+
+    /// Checks that gateways can reach the port that `rule` names.
+    ///
+    /// # Errors
+    /// For the user.
+    pub fn check_port_of(&self, rule: &Rule) -> Result<(), String> {
+        match self.port_of(rule).map(|it| it.host_port) {
+            Some(HostPort::None) => {
+                Err("gateways need a host port: give the port \"hostPort\": 0".to_owned())
+            }
+            Some(_) => Ok(()),
+            None if rule.port_name.is_empty() => {
+                Err(format!("there is no TCP port with the index {}", rule.port_index))
+            }
+            None => Err(format!("there is no TCP port with the name {:?}", rule.port_name)),
+        }
+    }
+
+    fn port_of(&self, rule: &Rule) -> Option<PortRequest<'_>> {
+        let mut all = self.port_requests().filter(|it| it.protocol != Protocol::Udp);
+        match &*rule.port_name {
+            "" => all.nth(rule.port_index.into()),
+            name => all.find(|it| it.name == Some(name)),
+        }
+    }
+}
