@@ -6,6 +6,7 @@ use meros_marathon_core::config::Config as CoreConfig;
 use meros_service::ServiceConfig;
 
 use crate::flags::Flags;
+use crate::measuring::Prometheus;
 
 /// The configuration of a Marathon.
 #[derive(Debug, Clone)]
@@ -18,6 +19,8 @@ pub struct Config {
     pub health_checks_at_once_max: usize,
     /// The most instances that a request may give one app.
     pub instances_max: u32,
+    /// Where the queries of autoscaled apps go.
+    pub prometheus: Prometheus,
     /// What the core decides by.
     pub core: CoreConfig,
 }
@@ -56,6 +59,11 @@ impl TryFrom<Flags> for Config {
                 Duration::from_millis(flags.leader_timeout),
             )?,
             instances_max: flags.max_instances_per_app,
+            prometheus: Prometheus {
+                url: flags.prometheus_url,
+                tenant_url: flags.prometheus_tenant_url,
+                interval: Duration::from_millis(flags.prometheus_interval),
+            },
             default_network_name: flags.default_network_name,
             health_checks_at_once_max: flags.max_concurrent_marathon_health_checks,
         })

@@ -101,6 +101,18 @@ pub struct Flags {
     #[arg(long, env = "MEROS_MAX_INSTANCES_PER_APP", value_name = "N", default_value_t = 100_000)]
     pub max_instances_per_app: u32,
 
+    /// The Prometheus server that answers the queries of autoscaled apps outside of namespaces.
+    #[arg(long, env = "MEROS_PROMETHEUS_URL", value_name = "URL", value_parser = crate::measuring::server_url)]
+    pub prometheus_url: Option<String>,
+
+    /// The same for apps in namespaces, whose members can read all that it shows. `{namespace}` stands for the app's.
+    #[arg(long, env = "MEROS_PROMETHEUS_TENANT_URL", value_name = "URL", value_parser = crate::measuring::server_url)]
+    pub prometheus_tenant_url: Option<String>,
+
+    /// Milliseconds between two queries for one app.
+    #[arg(long, env = "MEROS_PROMETHEUS_INTERVAL", value_name = "MS", default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(100..=3_600_000))]
+    pub prometheus_interval: u64,
+
     /// How many instances one offer may start.
     #[arg(long, env = "MEROS_MAX_INSTANCES_PER_OFFER", value_name = "N", default_value_t = 1_000)]
     pub max_instances_per_offer: usize,

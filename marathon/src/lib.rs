@@ -6,12 +6,15 @@
 mod api;
 mod config;
 mod flags;
+mod measuring;
 mod probes;
 mod recent_events;
+mod route_writer;
 mod run;
 
 pub use config::{Config, ConfigError};
 pub use flags::Flags;
+pub use measuring::Prometheus;
 pub use meros_runtime::server::Bound;
 pub use meros_service::RunError;
 pub use run::run;

@@ -9,6 +9,9 @@ use meros_marathon_core::input::Input;
 use meros_marathon_core::output::Effect;
 use meros_marathon_core::records::{self, Record};
 use meros_marathon_core::{Marathon, RecoverError};
+use meros_objects::kinds::domain::Domain;
+use meros_objects::kinds::route::Route;
+use meros_objects::{Kind, Spec};
 use meros_plugin_api::Plugins;
 use meros_proto::ids::FrameworkId;
 use meros_proto::time::Now;
@@ -18,7 +21,7 @@ use meros_runtime::server::Bound;
 use meros_service::{
     CallSender, Framework, Names, PendingReplies, RecordStore, RunError, Started, Term,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::context::Api;
@@ -27,6 +30,7 @@ use crate::api::model::event_view;
 use crate::config::Config;
 use crate::probes::prober::{self, Limits, Prober, Question};
 use crate::recent_events::RecentEvents;
+use crate::{measuring, route_writer};
 
 /// Runs a Marathon until `shutdown`, or until it can't go on. Says where it listens on `ready`.
 ///
@@ -61,6 +65,7 @@ impl Framework for MarathonFramework {
         preview_path: "/v2/preview/",
     };
     const USES_GPUS: bool = true;
+    const OPTIONAL_KINDS: &'static [Kind] = &[Route::KIND, Domain::KIND];
 
     type Core = Marathon;
     type Input = Input;
@@ -98,6 +103,8 @@ impl Framework for MarathonFramework {
     ) -> io::Result<Started<Input>> {
         let (replies, responder) = PendingReplies::new();
         let (prober, asked) = Prober::new();
+        let (routes, writes) = mpsc::channel(route_writer::WAITING_MAX);
+        let (interests, wanted) = watch::channel(measuring::Interests::new());
         let (event_hub, changes) = (term.event_hub.clone(), term.changes.clone());
         let recent_events = Arc::new(RecentEvents::default());
         let recorder = Arc::clone(&recent_events);
@@ -115,10 +122,20 @@ impl Framework for MarathonFramework {
             }
             Effect::Probe(probe) => prober.ask(Question::Health(probe)),
             Effect::ReadinessProbe(probe) => prober.ask(Question::Readiness(probe)),
+            Effect::Route(write) => _ = routes.try_send(*write),
+            Effect::Measure(app, interest) => interests.send_modify(|all| match interest {
+                Some(interest) => _ = all.insert(app, interest),
+                None => _ = all.remove(&app),
+            }),
         };
         let runner = Runner::spawn("marathon", core, Bounds::default(), store, perform)?;
         let limits = Limits::at_once(self.config.health_checks_at_once_max);
         term.tasks.spawn(prober::run(asked, runner.inbox(), limits, term.stopping.clone()));
+        let writing = route_writer::run(term.objects.clone(), writes, runner.inbox());
+        term.tasks.spawn(term.stopping.clone().run_until_cancelled_owned(writing));
+        let measuring =
+            measuring::run(Arc::clone(&self.config), term.calls.clone(), wanted, runner.inbox());
+        term.tasks.spawn(term.stopping.clone().run_until_cancelled_owned(measuring));
         let api = Api {
             inbox: runner.inbox(),
             replies,

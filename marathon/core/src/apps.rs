@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use meros_objects::kinds::route::Rule;
 use meros_placement::{Constraint, Placement};
 use meros_proto::labels;
 use meros_proto::resources::{Name, Scalar};
@@ -18,8 +19,10 @@ use crate::health::{HealthCheck, ReadinessCheck, StatusCheck};
 use crate::path_id::PathId;
 use crate::version::Version;
 
+mod autoscale;
 mod budget;
 mod container;
+mod live;
 mod ordered;
 mod pod;
 mod restart;
@@ -27,6 +30,7 @@ mod rollout;
 mod secrets;
 mod templates;
 
+pub use autoscale::{Autoscale, Query};
 pub use budget::Budget;
 pub use container::{
     Container, DiskType, ExternalVolume, NamedVolume, PersistentVolume, PortMapping, Volume,
@@ -40,7 +44,7 @@ pub use ordered::{Ordered, StopHook};
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
 pub(crate) use restart::RestartCondition;
 pub use restart::RestartPolicy;
-pub use rollout::{Rollback, Rollout, Share};
+pub use rollout::{Rollback, Rollout, Share, Traffic};
 pub use secrets::{SecretSource, Secrets};
 
 /// The labels that hold the text of `budget`, `placement` and `ordered`.
@@ -157,6 +161,18 @@ pub struct RunSpec {
     /// Stages and safeguards of an update to this definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
+    /// The requests of the new instances during such an update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Box<Traffic>>,
+    /// The requests that gateways pass to it, besides those that marathon-lb's labels select.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Rule>,
+    /// Set if `instances` follows the load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Box<Autoscale>>,
+    /// It has no instances until the next request. Otherwise an app without instances is suspended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_idle: bool,
     /// When this definition was made. Stamped by the core: what a caller puts in is ignored.
     #[serde(default)]
     pub version: Version,
@@ -208,13 +224,17 @@ impl RunSpec {
             global: false,
             ordered: None,
             rollout: None,
+            traffic: None,
+            routes: Vec::new(),
+            autoscale: None,
+            is_idle: false,
             version: Version::default(),
             version_info: VersionInfo::default(),
         }
     }
 
     /// Whether `other` differs in more than the number of instances, the rules for evictions and for
-    /// the order, and the stamps. Only such a change replaces the instances.
+    /// the order, the live settings and the stamps. Only such a change replaces the instances.
     pub fn config_differs(&self, other: &Self) -> bool {
         let mut alike = other.clone();
         alike.instances = self.instances;
@@ -224,10 +244,9 @@ impl RunSpec {
         alike.ordered.clone_from(&self.ordered);
         alike.secrets.skipped.clone_from(&self.secrets.skipped);
         alike.placement.rebalance = self.placement.rebalance;
-        for label in RULE_LABELS {
-            alike.labels.remove(label);
-            alike.labels.extend(self.labels.get(label).map(|it| (label.to_owned(), it.clone())));
-        }
+        alike.is_idle = self.is_idle;
+        alike.copy_live_settings(self);
+        alike.copy_labels(self, &RULE_LABELS);
         *self != alike
     }
 

@@ -70,6 +70,7 @@ impl Core for Marathon {
                 self.secrets_changed(now, &event, &changed);
                 self.namespaces_changed(&changed, out);
                 self.volumes_changed(&changed);
+                self.routes_changed(now, &event, &changed);
             }
             Input::Master(MasterEvent::Offers(mut offers)) => {
                 offers.iter_mut().for_each(|offer| self.agents.complete(&mut offer.agent));
@@ -81,6 +82,8 @@ impl Core for Marathon {
             Input::Master(MasterEvent::CommandEnded(agent, result)) => {
                 self.hook_ended(now, &agent, &result);
             }
+            Input::Measured(app, measurement) => self.measured(now, &app, measurement, out),
+            Input::RouteRefused(key, why) => self.routes.note_refusal(&key, &why),
             Input::Probed { id, outcome } => self.probed(now, id, outcome, out),
             Input::ReadinessProbed { id, outcome } => self.readiness_probed(now, id, outcome),
             Input::Master(MasterEvent::Status(update)) => self.status(now, update, out),
@@ -101,6 +104,7 @@ impl Core for Marathon {
         self.send_kills(now, out);
         self.answer_evictions(out);
         self.send_claims(now, out);
+        self.send_routes(now, out);
         self.report_demand(now, out);
         self.revive_or_suppress(now, out);
     }
@@ -111,6 +115,7 @@ impl Core for Marathon {
             .into_iter()
             .chain(self.demand.deadline())
             .chain(self.secrets.deadline())
+            .chain(self.routes.deadline())
             .min()
     }
 }
@@ -160,6 +165,8 @@ impl Marathon {
             self.review_balance(now, &app, out);
             self.review_serving(&app);
             self.review_secrets(now, &app, out);
+            self.review_route(now, &app);
+            self.review_interest(&app, out);
             if self.dirty.is_empty() {
                 self.dirty = self.reconciler.take_woken();
                 self.trim_crowded(out);

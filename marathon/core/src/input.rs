@@ -8,6 +8,7 @@ use meros_proto::ids::TaskId;
 pub use meros_service_core::{MasterEvent, ReplyTo};
 
 use crate::apps::RunSpec;
+use crate::autoscaler::Measurement;
 use crate::deployment::DeploymentId;
 use crate::groups::{Group, Root};
 use crate::health::{ProbeId, ProbeOutcome, ReadinessOutcome};
@@ -96,6 +97,10 @@ pub enum Input {
     },
     /// An event of the master.
     Master(MasterEvent),
+    /// What [`Effect::Measure`](crate::output::Effect::Measure) has asked for.
+    Measured(PathId, Measurement),
+    /// The masters have refused an [`Effect::Route`](crate::output::Effect::Route), for this reason.
+    RouteRefused(meros_objects::Key, String),
     /// How a probe went ([`Effect::Probe`](crate::output::Effect::Probe)).
     Probed {
         /// Which.
@@ -148,6 +153,20 @@ pub enum RootChange {
     },
     /// A group is replaced with all that is within it.
     PutGroup(PutGroup),
+}
+
+impl RootChange {
+    /// The definitions that come with it.
+    pub fn specs(&self) -> Vec<&Arc<RunSpec>> {
+        match self {
+            Self::PutApps(puts) | Self::PreviewApps(puts) => {
+                puts.iter().map(|put| &put.spec).collect()
+            }
+            Self::RestoreApp(put) => vec![&put.spec],
+            Self::PutGroup(put) => put.apps.values().collect(),
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// The new contents of a group.

@@ -35,6 +35,7 @@ mod recover;
 mod state;
 mod timers;
 
+pub mod autoscaler;
 mod changes;
 mod connection;
 pub mod deployment;
@@ -48,6 +49,7 @@ pub mod offers;
 mod rebalancing;
 pub mod reconciler;
 mod reserves;
+pub mod routes;
 mod secrets;
 mod tasks;
 pub mod volumes;

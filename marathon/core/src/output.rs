@@ -5,12 +5,14 @@ use std::sync::Arc;
 pub use meros_service_core::Call;
 
 use crate::apps::RunSpec;
+use crate::autoscaler::Interest;
 use crate::deployment::{DeploymentId, Plan};
 use crate::events::Event;
 use crate::health::{Probe, ReadinessProbe};
 use crate::input::ReplyTo;
 use crate::instances::Instance;
 use crate::path_id::PathId;
+use crate::routes::RouteWrite;
 use crate::version::Version;
 use crate::view::View;
 
@@ -34,6 +36,10 @@ pub enum Effect {
     /// A question whether an instance is ready. Answered by
     /// [`Input::ReadinessProbed`](crate::input::Input::ReadinessProbed), exactly once.
     ReadinessProbe(ReadinessProbe),
+    /// A change of a route. It is repeated until the mirror shows it.
+    Route(Box<RouteWrite>),
+    /// What is to be measured of an app from now on.
+    Measure(PathId, Option<Interest>),
 }
 
 /// The answer to a request.

@@ -57,7 +57,8 @@ pub(crate) struct Reserve {
 impl Sizes {
     /// The same for all versions that scaling, a rollback or new values of secrets make of `spec`.
     pub(crate) fn of(spec: &RunSpec) -> Self {
-        let mut widest = RunSpec { instances: u32::MAX, ..spec.clone() };
+        let mut widest =
+            RunSpec { instances: u32::MAX, is_idle: spec.autoscale.is_some(), ..spec.clone() };
         widest.version_info.revision = u32::MAX;
         let followed = spec.used_secrets();
         let followed = followed.iter().filter_map(Secret::followed);

@@ -12,6 +12,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::apps::RunSpec;
+use crate::autoscaler::Autoscaler;
 use crate::config::Config;
 use crate::connection::Connection;
 use crate::deployment::running::Deployments;
@@ -36,6 +37,7 @@ use crate::path_id::PathId;
 use crate::rebalancing::Rebalancer;
 use crate::reconciler::{Reconciler, history};
 use crate::records::Record;
+use crate::routes::Routes;
 use crate::secrets::SecretUse;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
@@ -80,6 +82,8 @@ pub struct Marathon {
     pub(crate) agents: AgentFeed,
     pub(crate) objects: Mirror,
     pub(crate) secrets: SecretUse,
+    pub(crate) routes: Routes,
+    pub(crate) autoscaler: Autoscaler,
     pub(crate) eviction_requests: EvictionRequests,
     pub(crate) rebalancer: Rebalancer,
     pub(crate) timers: Timers,
@@ -112,6 +116,8 @@ impl Marathon {
         Self {
             queue: LaunchQueue::new(config.launch_tokens),
             secrets: SecretUse::new(&config.framework_name),
+            routes: Routes::new(&config.framework_name),
+            autoscaler: Autoscaler::default(),
             config,
             started,
             generators: Generators::new(seed),
@@ -197,6 +203,8 @@ impl Marathon {
             queue: self.queue_items(now),
             failures: Arc::clone(&self.failures),
             restarts: self.restarts.clone(),
+            route_problems: self.routes.problems(),
+            autoscaling: self.autoscaler.reports(),
         });
         self.snapshot = Some(Arc::clone(&view));
         view

@@ -15,6 +15,7 @@ use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 
 use crate::apps::RunSpec;
+use crate::autoscaler::Report;
 use crate::deployment::Plan;
 use crate::groups::Root;
 use crate::groups::history::RootHistory;
@@ -62,6 +63,10 @@ pub struct View {
     pub failures: Arc<BTreeMap<PathId, Arc<TaskFailure>>>,
     /// How often the tasks of each app have ended by themselves.
     pub restarts: Restarts,
+    /// Why the masters don't have an app's route as it should be.
+    pub route_problems: Arc<BTreeMap<PathId, String>>,
+    /// The autoscaler's last decisions, since this process leads.
+    pub autoscaling: Arc<BTreeMap<PathId, Arc<Report>>>,
 }
 
 impl View {

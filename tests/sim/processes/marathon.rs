@@ -268,6 +268,9 @@ impl MarathonProcess {
             }
             Effect::Probe(probe) => self.probe(kernel, probe.id, probe.timeout, false),
             Effect::ReadinessProbe(probe) => self.probe(kernel, probe.id, probe.timeout, true),
+            Effect::Route(_) | Effect::Measure(..) => {
+                unreachable!("no simulated app has routes or autoscaling")
+            }
         }
     }
 

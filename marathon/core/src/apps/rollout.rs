@@ -28,6 +28,17 @@ pub struct Rollout {
     pub rollback: Option<Box<Rollback>>,
 }
 
+/// What gateways do with the new instances of an update, and what they may see of them.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Traffic {
+    /// Their share of the requests at each step. The last one also holds for further steps.
+    pub percents: Vec<u32>,
+    /// The update fails if a greater share of their requests fails.
+    pub max_error_ratio: Option<f64>,
+    /// That share means nothing before so many requests.
+    pub min_requests: u32,
+}
+
 /// What replaces an app's settings for updates during a rollback.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rollback {

@@ -27,6 +27,7 @@ use crate::state::{Marathon, Out};
 use crate::version::Version;
 
 mod launches;
+mod live;
 mod namespaces;
 mod rebalance;
 mod revisions;
@@ -108,7 +109,7 @@ impl Draft {
             }
             RootChange::ScaleApp { app, instances } => {
                 let mut spec = RunSpec::clone(self.app(app)?);
-                spec.instances = *instances;
+                (spec.instances, spec.is_idle) = (*instances, false);
                 self.put_app(Arc::new(spec));
             }
             RootChange::PutGroup(put) => self.put_group(put)?,
@@ -218,7 +219,10 @@ fn stamped(
             if restart {
                 info.last_config_change = version;
             }
-            if spec.instances != before.instances || spec.rules_differ(before) {
+            if (spec.instances, spec.is_idle) != (before.instances, before.is_idle)
+                || spec.rules_differ(before)
+                || spec.live_settings_differ(before)
+            {
                 info.last_scaling = version;
             }
             match info == before.version_info {
@@ -241,6 +245,7 @@ impl Marathon {
     ) -> Result<ChangeDone, ChangeError> {
         let mut draft = Draft::new(&self.root);
         let mut result = draft.apply(change);
+        draft.keep_autoscaled_numbers(&self.root);
         if self.config.new_groups_enforce_role {
             draft.enforce_new_roles(change);
         }
@@ -270,6 +275,7 @@ impl Marathon {
         let mut draft = Draft::new(&self.root);
         let result = changes.iter().try_for_each(|change| draft.apply(change));
         draft.victims = victims;
+        draft.keep_autoscaled_numbers(&self.root);
         self.carry_out(now, result.map(|()| draft), PathId::root(), force, out)
     }
 
@@ -309,6 +315,7 @@ impl Marathon {
         self.choose_versions(&mut draft)?;
         self.find_returns(&mut draft);
         draft.stamp(&self.root, version);
+        draft.wake_updated(&self.root);
         self.number_revisions(&mut draft);
         validate::dependency_pairs(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
         validate::root(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
@@ -326,6 +333,9 @@ impl Marathon {
             return Ok(ChangeDone::of(self.root.version, Arc::new(plan)));
         }
         let mut replaced = self.deployments.conflicting(&plan);
+        if !replaced.is_empty() && draft.undoes.is_none() && live::is_all_that_changes(&plan) {
+            return self.adopt_beside_deployments(now, draft, plan, group, out);
+        }
         if !force && !replaced.iter().all(|id| self.only_renews_values(id)) {
             return Err(ChangeError::Locked(replaced));
         }
@@ -353,18 +363,28 @@ impl Marathon {
             debug_assert_eq!(marked, Ok(()), "only instances that can move were chosen");
         }
         let plan = Arc::new(plan);
-        let apps = draft.put.into_iter().filter_map(|(id, created)| {
-            let spec = Arc::clone(self.root.apps.get(&id)?);
-            Some(PutDone { spec, created })
-        });
-        let done =
-            ChangeDone { apps: apps.collect(), ..ChangeDone::of(version, Arc::clone(&plan)) };
-        self.announce_roles(out);
-        let event = EventKind::GroupChangeSuccess { group: group.clone(), version };
-        self.publish(now, event, out);
+        let done = self.announce_change(now, &draft, &plan, group, out);
         self.start_deployment(now, Arc::clone(&plan), &old, out);
         self.free_space(&plan, &admitted, out);
         Ok(done)
+    }
+
+    /// Publishes that `draft` has become the root, and returns the answer for its caller.
+    fn announce_change(
+        &mut self,
+        now: Now,
+        draft: &Draft,
+        plan: &Arc<Plan>,
+        group: &PathId,
+        out: &mut Out,
+    ) -> ChangeDone {
+        let version = self.root.version;
+        self.announce_roles(out);
+        self.publish(now, EventKind::GroupChangeSuccess { group: group.clone(), version }, out);
+        let apps = draft.put.iter().filter_map(|(id, created)| {
+            Some(PutDone { spec: Arc::clone(self.root.apps.get(id)?), created: *created })
+        });
+        ChangeDone { apps: apps.collect(), ..ChangeDone::of(version, Arc::clone(plan)) }
     }
 
     /// Puts a root in the place of the present one, on record. Returns the earlier one.

@@ -252,7 +252,9 @@ fn kind_of(
     let scaled = replaced
         || before.instances != after.instances
         || !victims.is_empty()
-        || before.rules_differ(after);
+        || before.rules_differ(after)
+        || before.is_idle != after.is_idle
+        || before.live_settings_differ(after);
     scaled.then_some(ActionKind::Scale { victims })
 }
 

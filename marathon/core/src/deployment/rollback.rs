@@ -10,6 +10,7 @@ use meros_proto::time::Now;
 
 use super::progress::CANCELLED;
 use super::{DeploymentId, Plan};
+use crate::apps::RunSpec;
 use crate::changes::Draft;
 use crate::groups::Root;
 use crate::output::{ChangeDone, ChangeError};
@@ -82,6 +83,7 @@ impl Marathon {
         out: &mut Out,
     ) -> Result<ChangeDone, ChangeError> {
         let mut draft = revert(&self.root, plan);
+        draft.keep_autoscaled_numbers(&self.root);
         draft.undoes = Some((plan.id.clone(), why));
         (draft.is_direct, draft.is_restore) = (true, true);
         self.carry_out(now, Ok(draft), PathId::root(), true, out)
@@ -96,8 +98,17 @@ fn revert(root: &Root, plan: &Plan) -> Draft {
         draft.root.groups.entry(above).or_default();
     }
     for (app, change) in &plan.affected {
+        let adjusted = root.apps.get(app).filter(|current| {
+            let differs = |it: &Arc<RunSpec>| {
+                it.routes != current.routes || it.autoscale != current.autoscale
+            };
+            change.after.as_ref().is_some_and(differs)
+        });
         match &change.before {
-            Some(before) => draft.put_app(Arc::clone(before)),
+            Some(before) => draft.put_app(match adjusted {
+                Some(current) => Arc::new(before.with_live_settings_of(current)),
+                None => Arc::clone(before),
+            }),
             None => {
                 draft.root.apps.remove(app);
             }

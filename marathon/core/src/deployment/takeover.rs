@@ -47,8 +47,9 @@ impl Marathon {
             let Some(current) = self.root.apps.get(app) else { continue };
             let (revisions, stable) = (self.reconciler.of(app), self.stable_of(current));
             if revisions.has_finished(stable, current) && !Arc::ptr_eq(stable, current) {
-                let instances = current.instances;
-                change.before = Some(Arc::new(RunSpec { instances, ..RunSpec::clone(stable) }));
+                let RunSpec { instances, is_idle, .. } = **current;
+                change.before =
+                    Some(Arc::new(RunSpec { instances, is_idle, ..RunSpec::clone(stable) }));
             }
             let goes_on = !revisions.is_stopped()
                 && revisions.is_unfinished()

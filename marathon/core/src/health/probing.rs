@@ -24,6 +24,9 @@ const FIRST_WITHIN: Duration = Duration::from_secs(5);
 /// The shortest interval of a health check.
 const LEAST_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The shortest pause between the checks of a starting instance of an autoscaled app.
+const EAGER_PAUSE_MIN: Duration = Duration::from_millis(25);
+
 /// Probes that are not answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct Probes {
@@ -97,7 +100,10 @@ impl Marathon {
     pub(crate) fn watch_health(&mut self, now: Now, instance: &Instance) {
         for (at, check) in (0..).zip(&instance.spec.health_checks) {
             if check.kind.is_run_here() {
-                let first = check.interval.min(FIRST_WITHIN);
+                let first = early_check(now, instance, at)
+                    .unwrap_or(FIRST_WITHIN)
+                    .min(check.interval)
+                    .min(FIRST_WITHIN);
                 self.timers.set(Timer::HealthCheck(instance.id.clone(), at), now.mono + first);
             }
         }
@@ -111,7 +117,8 @@ impl Marathon {
             return;
         }
         let interval = check.interval.max(LEAST_INTERVAL);
-        self.timers.set(Timer::HealthCheck(id.clone(), at), now.mono + interval);
+        let pause = early_check(now, &instance, at).map_or(interval, |it| it.min(interval));
+        self.timers.set(Timer::HealthCheck(id.clone(), at), now.mono + pause);
         let target = match target(check, &instance.spec, task) {
             Ok(target) => target,
             Err(why) => {
@@ -127,6 +134,23 @@ impl Marathon {
             out.effect(Effect::Probe(Probe { id, target, timeout: check.timeout }));
         }
     }
+}
+
+/// Requests may wait for a new instance of an autoscaled app, so it is asked again after a twentieth of its age.
+pub(super) fn eager_pause(now: Now, instance: &Instance) -> Option<Duration> {
+    instance.spec.autoscale.as_ref().map(|_| (age(now, instance) / 20).max(EAGER_PAUSE_MIN))
+}
+
+/// The same for a health check, while its failures don't count.
+fn early_check(now: Now, instance: &Instance, at: u32) -> Option<Duration> {
+    let (pause, check) = (eager_pause(now, instance)?, nth(instance, at)?);
+    let record = instance.task.as_ref()?.health.get(at as usize);
+    let is_starting = record.is_none_or(|it| it.first_success.is_none());
+    (is_starting && age(now, instance) + pause < check.grace_period).then_some(pause)
+}
+
+fn age(now: Now, instance: &Instance) -> Duration {
+    instance.task.as_ref().and_then(|it| it.run_time).map(|it| it.at(now.mono)).unwrap_or_default()
 }
 
 /// The health check of an instance with this index.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use meros_proto::time::Now;
 
 use super::probe::{ProbeId, ReadinessOutcome, ReadinessProbe};
-use super::probing::{ProbeKey, ProbeKind, url};
+use super::probing::{ProbeKey, ProbeKind, eager_pause, url};
 use super::readiness::{ReadinessCheck, ReadinessResponse, ReadinessResult};
 use crate::apps::RunSpec;
 use crate::instances::{Condition, Goal, Instance, InstanceId, Task};
@@ -106,7 +106,9 @@ impl Marathon {
         if ready {
             self.mark(instance.id.app());
         } else {
-            let again = now.mono + check.interval.max(LEAST_INTERVAL);
+            let interval = check.interval.max(LEAST_INTERVAL);
+            let again =
+                now.mono + eager_pause(now, instance).map_or(interval, |it| it.min(interval));
             self.timers.set(Timer::Readiness(instance.id.clone(), at), again);
         }
     }

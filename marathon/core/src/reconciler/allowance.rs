@@ -26,6 +26,14 @@ impl Allowance {
 }
 
 impl Revisions {
+    /// Whether the update waits at a step, or will.
+    pub(super) fn has_step_ahead(&self, target: &RunSpec) -> bool {
+        let open = self.policy(target).zip(self.approved());
+        open.is_some_and(|(policy, approved)| {
+            next_step(policy, approved, target.instances as usize).is_some()
+        })
+    }
+
     /// The allowance of an app that is to have `wanted` instances.
     pub(super) fn allowance(&self, target: &RunSpec, wanted: usize) -> Allowance {
         let all = Allowance {

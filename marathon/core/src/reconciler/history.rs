@@ -55,7 +55,7 @@ pub(crate) fn list(
     let mut all: Vec<Revision> = Vec::new();
     for spec in versions.values().cloned() {
         let same = all.pop_if(|last| last.spec.revision() == spec.revision());
-        let was_never_started = spec.instances == 0
+        let was_never_started = spec.is_suspended()
             && same
                 .as_ref()
                 .map_or(spec.version == spec.revision(), |it| it.state == RevisionState::Untried);

@@ -14,6 +14,7 @@
 //! nothing of what it did. So a new leader continues from the instances that it finds.
 
 mod allowance;
+mod canary;
 pub mod capacity;
 mod census;
 mod evictions;
@@ -143,6 +144,10 @@ impl Marathon {
         match self.reconciler.of(app).replaces(target) {
             // Any of its instances may have to wait for any other.
             _ if target.ordered.is_some() => Some(Version::default()),
+            // Gateways must not use an instance early, also if no deployment has started it.
+            _ if target.autoscale.is_some() || !target.routes.is_empty() => {
+                Some(Version::default())
+            }
             _ if self.reconciler.is_evicting(app) => Some(Version::default()),
             true => Some(target.revision()),
             false => self.deployments.lock_of(app).map(|_| Version::default()),

@@ -85,7 +85,9 @@ impl Marathon {
         if is_reached {
             watch.suspend_deadline();
         }
-        if let Some(why) = watch.failure(now.mono, wanted, policy) {
+        if let Some(why) =
+            watch.failure(now.mono, wanted, policy).or_else(|| watch.errors.failure(target))
+        {
             return Err(why);
         }
         if let Some(at) = watch.next_review(policy) {

@@ -266,6 +266,12 @@ impl Revisions {
         self.update.iter_mut().for_each(|it| it.protected = instances);
     }
 
+    /// The same by the autoscaler, which doesn't wait for the apps that a running one depends on.
+    pub(crate) fn autoscale(&mut self, instances: u32) {
+        self.scale(instances);
+        self.held = self.held.map(|held| if held > 0 { instances } else { 0 });
+    }
+
     /// The definition was sent again, and some instances don't run it.
     pub(crate) fn reopen(&mut self, target: &RunSpec) {
         let update = Update::new(Some(target.version), Pace::Immediate, target.instances);

@@ -76,6 +76,10 @@ impl Reconciler {
         self.fetches.forget(app);
     }
 
+    pub(super) fn open_watch(&mut self, app: &PathId) -> Option<&mut Watch> {
+        self.watches.get_mut(app)
+    }
+
     pub(super) fn suspend_deadline(&mut self, app: &PathId) {
         self.watches.get_mut(app).into_iter().for_each(Watch::suspend_deadline);
     }

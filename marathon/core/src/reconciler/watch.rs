@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use meros_proto::spans;
 use meros_proto::time::Mono;
 
+use super::canary::ErrorCount;
 use crate::apps::Rollout;
 
 /// Observations of one update.
@@ -22,6 +23,7 @@ pub(super) struct Watch {
     failed: usize,
     /// An instance has used up its restarts.
     has_given_up: bool,
+    pub(super) errors: ErrorCount,
 }
 
 impl Watch {
@@ -51,6 +53,7 @@ impl Watch {
 
     pub(super) fn forgive(&mut self) {
         (self.best, self.failed, self.has_given_up) = (None, 0, false);
+        self.errors.forgive();
     }
 
     /// Why the update has failed, if it has.

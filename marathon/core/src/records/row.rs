@@ -162,13 +162,16 @@ fn format_of(spec: &RunSpec) -> u32 {
 #[rustfmt::skip]
 fn needs_format_4(spec: &RunSpec) -> bool {
     [
+        spec.autoscale.is_some(),
         spec.budget.is_some(),
         spec.health_checks.iter().any(|it| matches!(it.kind, HealthCheckKind::Program { .. })),
         spec.global && spec.may_end(),
         spec.has_named_volumes(),
         spec.ordered.is_some(),
         !spec.placement.is_default(),
+        !spec.routes.is_empty(),
         !spec.secrets.is_empty(),
+        spec.traffic.is_some(),
     ]
     .contains(&true)
 }

@@ -155,9 +155,11 @@ impl Marathon {
         calls.into_iter().filter(|_| is_up).for_each(|call| out.effect(Effect::Call(call)));
     }
 
-    /// Whether instances of `spec` must not be launched now: during its back-off, or while it lacks a secret.
+    /// Whether instances of `spec` must not be launched now: during its back-off, or while it lacks a secret or its route.
     pub(crate) fn is_held_back(&self, now: Now, spec: &RunSpec) -> bool {
-        self.queue.delays().holds(now.mono, spec) || self.waits_for_secret(now, spec)
+        self.queue.delays().holds(now.mono, spec)
+            || self.waits_for_secret(now, spec)
+            || self.waits_for_route(spec)
     }
 
     pub(crate) fn waits_for_secret(&self, now: Now, spec: &RunSpec) -> bool {

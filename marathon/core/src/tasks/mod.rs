@@ -1,5 +1,6 @@
 //! Builds the `TaskInfo` of a task: command, environment, container, checks and discovery.
 
+use meros_proto::labels::REVISION;
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use meros_proto::v1::discovery_info::Visibility;
@@ -79,10 +80,26 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
     if let Some(all) = info.labels.as_mut().filter(|_| !spec.health_checks.is_empty()) {
         all.labels.retain(|label| label.key() != meros_proto::labels::IMAGE_HEALTHCHECK);
     }
+    label_revision(spec, &mut info);
     if let Some(path) = spec.custom_executor() {
         use_executor(&mut info, path, launch);
     }
     info
+}
+
+/// Lets gateways tell a canary from other instances. One that waits at a step may get its route later.
+fn label_revision(spec: &RunSpec, info: &mut v1::TaskInfo) {
+    let is_needed =
+        spec.may_have_rules() || spec.rollout.as_ref().is_some_and(|it| !it.steps.is_empty());
+    if let Some(discovery) = info.discovery.as_mut().filter(|_| is_needed) {
+        let all = &mut discovery.labels.get_or_insert_default().labels;
+        // A container has no revision of its own, and gets its pod's afterwards.
+        all.retain(|it| it.key() != REVISION);
+        all.push(v1::Label {
+            key: Some(REVISION.into()),
+            value: Some(spec.revision().to_string()),
+        });
+    }
 }
 
 fn command(spec: &RunSpec) -> Command {

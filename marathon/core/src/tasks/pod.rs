@@ -6,7 +6,7 @@ use meros_proto::v1;
 use meros_proto::v1::offer::{Operation, operation};
 use meros_task::{Volume, VolumeSource, environment, labels, name_app};
 
-use super::{Launch, checks, container, env, share_of, task_info};
+use super::{Launch, checks, container, env, label_revision, share_of, task_info};
 use crate::apps::{Mount, RunSpec};
 use crate::instances::{InstanceId, Task};
 use crate::ports::assigned;
@@ -38,6 +38,7 @@ pub(crate) fn launch_group(
             ..*pod
         };
         let mut info = v1::TaskInfo { name: Some(container.name.clone()), ..task_info(&own) };
+        label_revision(pod.spec, &mut info);
         let secrets = &container.task.secrets;
         let mut plain = env::of_container(pod, &own, &container.name, &executor);
         plain.retain(|(name, _)| !secrets.variables.contains_key(name));

@@ -9,6 +9,7 @@ use super::env::escape;
 use crate::apps::RunSpec;
 use crate::groups::Root;
 use crate::path_id::PathId;
+use crate::routes::is_true;
 
 const LINKS_MAX: usize = 64;
 /// Of each linked app's environment. Variables beyond it are left out.
@@ -17,7 +18,6 @@ const ENV_BYTES_MAX: usize = 16 << 10;
 /// The labels for a spec's port at `index`, from its service port and the labels of marathon-lb.
 pub(super) fn port_labels(spec: &RunSpec, index: usize) -> BTreeMap<String, String> {
     let own = |name: &str| spec.labels.get(&format!("HAPROXY_{index}_{name}")).map(|it| it.trim());
-    let is_true = |value: &str| ["true", "t", "yes", "y"].contains(&&*value.to_ascii_lowercase());
     let number = own("PORT").and_then(|it| it.parse().ok()).or(spec.service_ports().nth(index));
     let Some(number) = number.filter(|it| *it != 0 && own("ENABLED").is_none_or(is_true)) else {
         return BTreeMap::new();

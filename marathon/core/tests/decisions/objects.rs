@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meros_marathon_core::input::{Input, MasterEvent};
+use meros_marathon_core::routes::RouteWrite;
 use meros_objects::kinds::secret::{Secret, Version, Versions};
 use meros_objects::kinds::secret_claim::SecretClaim;
 use meros_objects::{Event, Key, Object, Table};
@@ -21,6 +22,7 @@ pub(crate) struct Objects {
     news: Vec<Event>,
     /// Writes of claims get lost.
     pub(crate) drops_claims: bool,
+    pub(crate) drops_routes: bool,
 }
 
 impl Objects {
@@ -101,6 +103,15 @@ impl Objects {
                 self.put(Object { key: key.clone(), spec: json!(claim), ..Object::default() });
             }
             None => self.change(Event::Remove(key.clone())),
+        }
+    }
+
+    pub(crate) fn write_route(&mut self, RouteWrite { key, version, route }: RouteWrite) {
+        match route {
+            _ if self.drops_routes
+                || self.table.get(&key).map_or(0, |it| it.version) != version => {}
+            Some(route) => self.put(Object { key, spec: json!(route), ..Object::default() }),
+            None => self.change(Event::Remove(key)),
         }
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::autoscaler::Interest;
 use meros_marathon_core::events::Event;
 use meros_marathon_core::input::{Expect, Input, MasterEvent, PutApp, ReplyTo, RootChange};
 use meros_marathon_core::instances::{Condition, Instance, InstanceId};
@@ -39,6 +40,7 @@ pub(crate) struct World {
     pub(crate) master: Master,
     pub(crate) objects: Objects,
     pub(crate) services: Services,
+    pub(crate) interests: BTreeMap<PathId, Interest>,
     pub(crate) now: Now,
     pub(crate) config: Config,
     pub(crate) store: BTreeMap<String, Vec<u8>>,
@@ -70,6 +72,7 @@ impl World {
             marathon,
             master: Master::new(seed ^ 0x5eed, agents),
             objects: Objects::default(),
+            interests: BTreeMap::new(),
             services: Services::new(seed ^ 0xbea7),
             now,
             config,
@@ -118,6 +121,7 @@ impl World {
         self.starts += 1;
         self.master.disconnect();
         self.services.forget();
+        self.interests.clear();
         let rows = self.store.clone();
         let seed = self.seed.wrapping_mul(31).wrapping_add(self.starts);
         self.marathon = Marathon::recover(self.config.clone(), seed, self.now, rows).unwrap();
@@ -162,6 +166,9 @@ impl World {
                 Effect::Reply { to, answer } => {
                     self.replies.insert(to, answer);
                 }
+                Effect::Route(write) => self.objects.write_route(*write),
+                Effect::Measure(app, Some(interest)) => _ = self.interests.insert(app, interest),
+                Effect::Measure(app, None) => _ = self.interests.remove(&app),
                 Effect::Publish(event) => self.events.push(event),
                 Effect::Probe(probe) => self.services.probe(self.now, probe),
                 Effect::ReadinessProbe(probe) => self.services.readiness(self.now, probe),
