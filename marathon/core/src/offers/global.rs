@@ -198,7 +198,10 @@ impl Marathon {
         }
         let coverage = self.vacancies.0.get(&spec.id);
         let delayed_until = coverage.and_then(|it| it.delays.end(&open.offer.agent.id, spec));
-        if delayed_until > Some(now.mono) || !self.may_use(open) || self.waits_for_secret(now, spec)
+        if delayed_until > Some(now.mono)
+            || !self.may_use(open)
+            || self.waits_for_secret(now, spec)
+            || self.waits_for_route(spec)
         {
             return Some(Cause::Awaited);
         }
