@@ -28,6 +28,8 @@ App:
     maxLaunchDelaySeconds: {type: number}
     upgradeStrategy: {$ref: '#/UpgradeStrategy'}
     rollout: {$ref: '#/Rollout'}
+    routes: {type: array, items: {$ref: '#/Rule'}}
+    autoscale: {anyOf: [{type: boolean}, {$ref: '#/Autoscale'}]}
     global: {type: boolean}
     ordered: {anyOf: [{type: boolean}, {$ref: '#/Ordered'}]}
     placement: {$ref: '#/Placement'}
@@ -218,6 +220,9 @@ Rollout:
     delay: {anyOf: [{type: number}, {type: string}]}
     parallelism: {type: integer}
     steps: {type: array, items: {anyOf: [{type: number}, {type: string}]}}
+    trafficPercent: {anyOf: [{type: integer}, {type: array, items: {type: integer}}]}
+    maxErrorRatio: {type: number}
+    minRequests: {type: integer}
     blueGreen: {type: boolean}
     rollback:
       type: object
@@ -227,6 +232,50 @@ Rollout:
         delay: {anyOf: [{type: number}, {type: string}]}
         parallelism: {type: integer}
         order: {enum: [stop-first, start-first]}
+Rule:
+  type: object
+  required: [domains]
+  properties:
+    domains: {type: array, items: {type: string}}
+    paths: {type: array, items: {type: string}}
+    groups: {type: array, items: {type: string}}
+    allow: {type: array, items: {type: string}}
+    portName: {type: string}
+    stripPrefix: {type: string}
+    locationPrefix: {type: string}
+    redirectRoot: {type: string}
+    portIndex: {type: integer}
+    priority: {type: integer}
+    maxBodyBytes: {type: integer}
+    maxRequestsPerSecond: {type: integer}
+    timeoutSeconds: {type: integer}
+    partialSegments: {type: boolean}
+    ignoreCase: {type: boolean}
+    http2: {type: boolean}
+    redirectToHttps: {type: boolean}
+    hsts: {type: boolean}
+    sticky: {type: boolean}
+Autoscale:
+  type: object
+  properties:
+    min: {type: integer}
+    max: {type: integer}
+    cpuPercent: {type: number}
+    memoryPercent: {type: number}
+    requestsPerSecond: {type: number}
+    prometheus: {type: object, required: [query], properties: {query: {type: string}, targetPerInstance: {type: number}, target: {type: number}}}
+    idleSeconds: {type: integer}
+    scaleUp: {$ref: '#/ScalingRules'}
+    scaleDown: {$ref: '#/ScalingRules'}
+ScalingRules:
+  type: object
+  properties:
+    tolerance: {type: number}
+    stabilizationWindowSeconds: {type: integer}
+    selectPolicy: {enum: [Max, Min, Disabled]}
+    policies:
+      type: array
+      items: {type: object, properties: {type: {enum: [Instances, Pods, Percent]}, value: {type: integer}, periodSeconds: {type: integer}}}
 Placement:
   type: object
   properties:
@@ -291,7 +340,7 @@ Pod:
           external: {$ref: '#/ExternalVolume'}
     placement: {$ref: '#/Placement'}
     disruptionBudget: {$ref: '#/DisruptionBudget'}
-    scaling: {type: object, properties: {kind: {enum: [fixed]}, instances: {type: integer}}}
+    scaling: {type: object, properties: {kind: {enum: [fixed]}, instances: {type: integer}, suspend: {type: boolean}}}
     scheduling:
       type: object
       properties:

@@ -566,7 +566,7 @@ paths:
                       properties:
                         id: {type: string}
                         kind: {enum: [app, pod, group]}
-                        state: {enum: [failed, failing, unhealthy, paused, waiting, deploying, starting, running, completed, suspended, empty]}
+                        state: {enum: [failed, failing, unhealthy, paused, waiting, deploying, starting, running, idle, completed, suspended, empty]}
                         wanted: {type: integer}
                         running: {type: integer}
                         up: {type: integer, description: Instances that run and pass their health checks}
@@ -582,6 +582,8 @@ paths:
                         deployments: {type: array, items: {type: object}}
                         progress: {type: object}
                         lastTaskFailure: {type: object}
+                        autoscale: {type: object, description: 'min, max, and lastDecision and lastChange with at, from, to and reason'}
+                        routeNotes: {type: array, items: {type: string}, description: 'Why the route is not stored, and labels of marathon-lb without effect'}
                         lastRestart: {type: object, properties: {taskId: {type: string}, at: {type: string}}}
         default: {$ref: '#/components/responses/Error'}
   /v2/space/{namespace}:

@@ -28,7 +28,7 @@ use super::model::app_view::AppView;
 use super::model::deployment_view::{DeploymentResult, Identified};
 use super::model::event_view;
 use super::normalise::AppDefaults;
-use super::{admission, early_access, ids, limits, normalise};
+use super::{admission, early_access, grants, ids, limits, normalise};
 
 /// Names the deployment that a request started.
 pub(crate) const DEPLOYMENT_ID: http::HeaderName =
@@ -301,6 +301,7 @@ pub(super) async fn from_snapshot_with(
         if Box::pin(admission::admit(api, request, &view, &mut change)).await? {
             check_reach(api, request, &view, &change)?;
         }
+        grants::check(api, &view, &change).await?;
         drop(view);
         match api.change(&request.caller, force, change).await? {
             Ok(done) => return Ok(done),
@@ -328,7 +329,11 @@ fn check_reach(
     };
     for spec in &specs {
         let before = view.root.apps.get(&spec.id);
-        if before.is_none_or(|it| spec.instances > it.instances || spec.config_differs(it)) {
+        if before.is_none_or(|it| {
+            spec.instances > it.instances
+                || spec.config_differs(it)
+                || spec.live_settings_differ(it)
+        }) {
             api.term.gate.check_role(&request.caller, spec.id.as_str(), &spec.role)?;
         }
     }

@@ -13,9 +13,11 @@ mod routes;
 
 mod admission;
 mod apps;
+mod autoscaling;
 mod changes;
 mod deployments;
 mod events;
+mod grants;
 mod groups;
 mod info;
 mod kills;

@@ -20,7 +20,7 @@ use meros_service::json::{Faults, count, seconds};
 
 use super::model::app::{AppBody, KillSelectionBody, UnreachableBody};
 use super::model::network::{NetworkBody, NetworkMode};
-use super::model::{check, constraint, extensions, fetch, health_check, ordered, port};
+use super::model::{autoscale, check, constraint, extensions, fetch, health_check, ordered, port};
 use super::{ids, validate};
 use crate::config::Config;
 use networking::Surroundings;
@@ -243,6 +243,7 @@ fn without_deprecated(mut body: AppBody, defaults: &AppDefaults<'_>) -> Result<A
 
 /// Puts the fields of `body` over those of `base`.
 pub(crate) fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunSpec {
+    let is_idle = autoscale::leaves_idle(&body).unwrap_or(base.is_idle);
     let (env, secret_env) = body.env.map(|it| (it.plain, it.secret)).unzip();
     let constraints = body.constraints.map(|given| constraint::parse_all(&given, faults));
     let health_checks = body.health_checks.map(|given| health_check::complete_all(given, faults));
@@ -256,6 +257,7 @@ pub(crate) fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunS
         mem: body.mem.unwrap_or(base.mem),
         disk: body.disk.unwrap_or(base.disk),
         instances: body.instances.map_or(base.instances, count),
+        is_idle,
         executor: body.executor.unwrap_or(base.executor),
         user: body.user.or(base.user),
         env: env.unwrap_or(base.env),

@@ -54,7 +54,7 @@ pub(super) async fn preview(api: &Api, request: &Request, id: &str) -> Result<Re
             "id": current.id,
             "revision": chosen.number,
             "state": chosen.state.as_str(),
-            "diff": difference(&current, &chosen.spec),
+            "diff": difference(&current, &chosen.spec.with_live_settings_of(&current)),
         })))
     })
     .await
@@ -66,7 +66,11 @@ pub(super) async fn roll_back(api: &Api, request: &Request, id: &str) -> Result<
     let done = from_snapshot_with(api, request, |view| {
         let current = known(view, id)?;
         let chosen = chosen(view, current, request)?;
-        let spec = RunSpec { instances: current.instances, ..RunSpec::clone(&chosen.spec) };
+        let spec = RunSpec {
+            instances: current.instances,
+            is_idle: current.is_idle,
+            ..chosen.spec.with_live_settings_of(current)
+        };
         if spec.instances > chosen.spec.instances && spec.pod.is_none() {
             let mut faults = Faults::default();
             let defaults =

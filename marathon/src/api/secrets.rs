@@ -20,14 +20,7 @@ const READS_MAX: usize = 1_024;
 /// # Errors
 /// 503 if no master has listed them in this term.
 pub(super) async fn catch_up(api: &Api, change: &RootChange) -> Result<(), ApiError> {
-    let mut specs = match change {
-        RootChange::PutApps(puts) | RootChange::PreviewApps(puts) => {
-            Vec::from_iter(puts.iter().map(|put| &put.spec))
-        }
-        RootChange::RestoreApp(put) => vec![&put.spec],
-        RootChange::PutGroup(put) => put.apps.values().collect(),
-        _ => return Ok(()),
-    };
+    let mut specs = change.specs();
     specs.retain(|it| !it.secrets.sources.is_empty());
     let objects = &api.term.objects;
     if !specs.is_empty() && !objects.until_known().await {

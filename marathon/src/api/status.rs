@@ -20,6 +20,7 @@ pub(super) const STATES: &[&str] = &[
     "deploying",
     "starting",
     "running",
+    "idle",
     "completed",
     "suspended",
 ];
@@ -128,6 +129,7 @@ impl<'a> Statuses<'a> {
             _ if has_given_up => "failed",
             _ if is_looping && pending != Some("paused") => "failing",
             Status { unhealthy: 1.., .. } => "unhealthy",
+            _ if app.is_idle => "idle",
             _ if app.instances == 0 => "suspended",
             _ if status.serving < status.wanted => "starting",
             _ if completed > 0 && completed == status.serving => "completed",
@@ -159,6 +161,15 @@ pub(super) fn program(app: &RunSpec) -> String {
         line.replace_range(end.., "…");
     }
     line
+}
+
+/// Why gateways don't treat an app as its definition says.
+pub(super) fn route_notes(view: &View, app: &RunSpec) -> Vec<String> {
+    let problem = view
+        .route_problems
+        .get(&app.id)
+        .map(|why| format!("its route isn't stored as defined: {why}"));
+    problem.into_iter().chain(app.label_notes()).collect()
 }
 
 /// `None` without health checks.

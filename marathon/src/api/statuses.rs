@@ -66,6 +66,8 @@ fn of_app(view: &View, app: &RunSpec, status: &Status) -> Value {
         ("labels", json!(app.labels)),
         ("deployments", deployments.collect()),
         ("progress", json!(view.progress_of(app))),
+        ("autoscale", json!(super::autoscaling::status(view, app))),
+        ("routeNotes", json!(Some(status::route_notes(view, app)).filter(|it| !it.is_empty()))),
         ("lastTaskFailure", json!(view.failures.get(&app.id).map(|it| TaskFailureView::new(it)))),
         (
             "lastRestart",

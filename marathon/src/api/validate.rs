@@ -53,6 +53,7 @@ pub(crate) fn app(
     templates(app, faults);
     image_check(app, faults);
     let most = defaults.instances_max;
+    super::model::autoscale::validate(app, existing, most, faults);
     if app.instances > most && existing.is_none_or(|old| old.instances != app.instances) {
         faults.add("/instances", format!("must be at most {most} (--max-instances-per-app)"));
     }

@@ -96,7 +96,9 @@ pub(super) fn wanted(
     if let Some(factor) = body.scale_by {
         put.seen.ok_or_else(|| super::no_group(id.as_str()))?;
         for app in put.apps.values_mut().filter(|app| app.pod.is_none() && !app.global) {
-            let instances = Some((f64::from(app.instances) * factor).ceil() as i64);
+            // 0 would suspend an idle app.
+            let instances = (factor == 0.0 || !app.is_idle)
+                .then(|| (f64::from(app.instances) * factor).ceil() as i64);
             let body =
                 AppBody { instances, resource_limits: Some(app.limits), ..AppBody::default() };
             *app = Arc::new(normalise::changed(app, body, &defaults)?);

@@ -65,6 +65,8 @@ pub(crate) struct AppBody {
     pub(crate) disk: Option<f64>,
     /// How many tasks are wanted.
     pub(crate) instances: Option<i64>,
+    /// A pod's `scaling.suspend`: 0 instances count although the body has `autoscale`.
+    pub(crate) suspends: bool,
     /// The executor's path; empty or `//cmd` is the command executor.
     pub(crate) executor: Option<String>,
     /// What a custom executor needs beside the task.
@@ -185,6 +187,7 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         mem: fields.optional("mem", number(0.0, f64::MAX)),
         disk: fields.optional("disk", number(0.0, f64::MAX)),
         instances: fields.optional("instances", integer(0, MAX_INT)),
+        suspends: false,
         executor: fields.optional("executor", executor),
         executor_resources: fields.optional("executorResources", executor_resources),
         gpus: fields.optional("gpus", integer(0, MAX_INT)),
@@ -236,6 +239,7 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
 const KNOWN: &[&str] = &[
     "acceptedResourceRoles",
     "args",
+    "autoscale",
     "backoffFactor",
     "backoffSeconds",
     "check",
@@ -271,6 +275,7 @@ const KNOWN: &[&str] = &[
     "resourceLimits",
     "role",
     "rollout",
+    "routes",
     "secrets",
     "taskKillGracePeriodSeconds",
     "tty",

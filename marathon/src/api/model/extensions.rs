@@ -1,4 +1,4 @@
-//! `rollout`, `placement`, `disruptionBudget`, `global` and `ordered`, which Marathon doesn't have.
+//! `rollout`, `placement`, `disruptionBudget`, `global`, `ordered`, `routes` and `autoscale`, which Marathon doesn't have.
 //!
 //! They are kept and shown as labels. Marathon's clients fail on fields that they don't know, or
 //! drop them when they send an app back; labels pass through all of them.
@@ -6,10 +6,10 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, UpgradeStrategy};
+use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, Traffic, UpgradeStrategy};
 use meros_placement::Operator;
 use meros_proto::labels::DISRUPTION_BUDGET as BUDGET;
-use meros_proto::labels::{GLOBAL, ORDERED, PLACEMENT, ROLLOUT};
+use meros_proto::labels::{AUTOSCALE, GLOBAL, ORDERED, PLACEMENT, ROLLOUT, ROUTES};
 use meros_proto::spans;
 use meros_service::http::ApiError;
 use meros_service::json::{
@@ -19,7 +19,7 @@ use meros_task::{PRIORITY_CLASS_LABEL, check_priority_class};
 
 use super::budget::{self, share};
 use super::unsupported::unless_empty;
-use super::{ordered, placement};
+use super::{autoscale, ordered, placement, routes};
 use crate::api::changes;
 
 /// A task without health checks is up as soon as it runs, so it needs time in which it can fail.
@@ -46,12 +46,19 @@ pub(crate) fn read(fields: &Fields<'_>) -> Extensions {
     let ordered = fields.optional("ordered", |at| {
         Some((ORDERED, ordered::read(at.clone())?.map(|_| at.value().to_string())))
     });
+    let routes = fields.optional("routes", |at| routes::read(at.clone()).map(|_| at.value()));
+    let routes = routes.map(|given| (ROUTES, unless_empty(given).then(|| given.to_string())));
+    let autoscale = fields.optional("autoscale", |at| {
+        Some((AUTOSCALE, autoscale::read(at.clone())?.map(|_| at.value().to_string())))
+    });
     rollout
         .into_iter()
         .chain(placement)
         .chain(budget)
         .chain(global)
         .chain(ordered)
+        .chain(routes)
+        .chain(autoscale)
         .chain(priority_class(fields))
         .collect()
 }
@@ -73,7 +80,9 @@ pub(crate) fn apply(given: Extensions, spec: &mut RunSpec, faults: &mut Faults) 
         spec.labels.remove(label);
         spec.labels.extend(value.map(|value| (label.to_owned(), value)));
     }
-    spec.rollout = of_label(spec, ROLLOUT, rollout, faults);
+    (spec.rollout, spec.traffic) = of_label(spec, ROLLOUT, rollout, faults).unwrap_or_default();
+    spec.routes = of_label(spec, ROUTES, routes::read, faults).unwrap_or_default();
+    spec.autoscale = of_label(spec, AUTOSCALE, autoscale::read, faults).flatten().map(Box::new);
     let given = of_label(spec, PLACEMENT, placement::read, faults).unwrap_or_default();
     spec.placement = placement::resolve(given, spec);
     spec.budget = of_label(spec, BUDGET, budget::read, faults).flatten();
@@ -99,10 +108,10 @@ fn of_label<T>(
     None
 }
 
-fn rollout(at: At<'_>) -> Option<Rollout> {
+fn rollout(at: At<'_>) -> Option<(Option<Rollout>, Option<Box<Traffic>>)> {
     let fields = at.fields()?;
     let pace = pace(&fields);
-    Some(Rollout {
+    let rollout = Rollout {
         rolls_back: fields
             .optional("onFailure", one_of(&[("pause", false), ("rollback", true)]))
             .unwrap_or(false),
@@ -110,7 +119,10 @@ fn rollout(at: At<'_>) -> Option<Rollout> {
         blue_green: fields.optional("blueGreen", boolean).unwrap_or(false),
         rollback: fields.optional("rollback", rollback).map(Box::new),
         ..pace
-    })
+    };
+    let traffic = routes::traffic(&fields).map(Box::new);
+    // A rollout is part of the revision, so settings for traffic alone must not make one.
+    Some(((traffic.is_none() || rollout != Rollout::default()).then_some(rollout), traffic))
 }
 
 fn rollback(at: At<'_>) -> Option<Rollback> {
@@ -151,6 +163,7 @@ fn span(at: At<'_>) -> Option<Duration> {
 pub(crate) fn validate(spec: &RunSpec, faults: &mut Faults) {
     placement::validate(spec, faults);
     ordered::validate(spec, faults);
+    routes::validate(spec, faults);
     if let Some(Err(rule)) =
         spec.labels.get(PRIORITY_CLASS_LABEL).map(|it| check_priority_class(it))
     {

@@ -3,6 +3,7 @@
 //! Core types are never serialised themselves: what a view doesn't name, no client comes to rest on.
 
 pub(crate) mod app;
+pub(crate) mod autoscale;
 mod budget;
 pub(crate) mod check;
 pub(crate) mod constraint;
@@ -20,6 +21,7 @@ mod placement;
 pub(crate) mod port;
 mod provided_volume;
 pub(crate) mod readiness_check;
+mod routes;
 pub(crate) mod secrets;
 pub(crate) mod unsupported;
 pub(crate) mod volume;

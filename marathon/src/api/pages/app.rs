@@ -1,5 +1,7 @@
 //! The page of an app or pod.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::{Condition, Instance};
@@ -11,6 +13,7 @@ use serde_json::json;
 use super::context::{Context, app_link, groups_above, kind, task_name};
 use super::status::bar;
 use super::{deployments, waiting};
+use crate::api::autoscaling;
 use crate::api::preview::definition;
 use crate::api::status::{self, Status};
 
@@ -36,10 +39,18 @@ pub(super) fn show(cx: &Context) -> Option<Page> {
             ("Role", app.role),
             ("Changed", show::time(app.version.timestamp())),
             ("Runs", show::code(&status::program(app))),
+            (
+                "Domains",
+                show::list(BTreeSet::from_iter(
+                    app.gateway_rules().into_iter().flat_map(|it| it.domains)
+                ))
+            ),
+            ("Route", status::route_notes(&cx.view, app).join("; ")),
             ("Depends on", show::list(dependencies)),
             ("Labels", show::labels(&app.labels)),
         ])
         .with(html! {
+            (autoscaling::panel(&cx.view, app).unwrap_or_default())
             (waiting::last_failure(cx, app))
             (waiting::summary(cx, &app.id))
             @for it in cx.view.deployments_of(&app.id) { (deployments::panel(cx, it)) }
@@ -70,13 +81,13 @@ fn with_buttons(cx: &Context, app: &RunSpec, page: Page) -> Page {
         }
         Some(_) => {
             let mut pod = definition(app);
-            pod["scaling"] = json!({"kind": "fixed", "instances": count});
+            pod["scaling"] = json!({"kind": "fixed", "instances": count, "suspend": count == 0});
             Button::new(label, "PUT", &url).body(pod)
         }
     };
     let versions = cx.view.versions.get(id).into_iter().flat_map(|kept| kept.values().rev());
     let usual = versions.map(|it| it.instances).find(|count| *count > 0).unwrap_or(1);
-    let is_up = app.instances > 0;
+    let is_up = !app.is_suspended();
     let scale = scale_to(if is_up { "Scale" } else { "Resume" }, usual)
         .ask(format!("How many instances of {id} should run?"))
         .field(Field::number(
@@ -90,7 +101,7 @@ fn with_buttons(cx: &Context, app: &RunSpec, page: Page) -> Page {
     let delete = Button::new("Delete", "DELETE", &url)
         .warn(format!("Delete {id} with its versions and persistent volumes?"))
         .then("/ui/apps");
-    page.button(may_update && !(app.global && is_up), scale)
+    page.button(may_update && !((app.global || app.autoscale.is_some()) && is_up), scale)
         .button(may_update, Link::to("Edit", "/ui/apps/edit", id.as_str()).as_button())
         .button(true, Link::to("Versions", "/ui/versions", id.as_str()).as_button())
         .button(may_update && is_up, restart)

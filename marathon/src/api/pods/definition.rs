@@ -88,13 +88,15 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
     if linux.seccomp.is_some() {
         fields.at("linuxInfo")?.breaks("seccomp can only be set for containers");
     }
+    let (instances, suspends) = fields.optional("scaling", scaling).unwrap_or_default();
     let mut common = AppBody {
         labels: fields.optional("labels", labels),
         env: fields.optional("environment", environment),
         secrets: fields.optional("secrets", secrets::sources),
         user: fields.optional("user", nonempty_text),
         role: fields.optional("role", nonempty_text),
-        instances: fields.optional("scaling", scaling),
+        instances: if suspends { Some(0) } else { instances },
+        suspends,
         executor_resources: Some(
             fields.optional("executorResources", app::executor_resources).unwrap_or_default(),
         ),
@@ -127,10 +129,14 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
     })
 }
 
-fn scaling(at: At<'_>) -> Option<i64> {
+/// The number of instances, and `suspend`.
+fn scaling(at: At<'_>) -> Option<(Option<i64>, bool)> {
     let fields = at.fields()?;
     fields.optional("kind", one_of(&[("fixed", ())]));
-    fields.optional("instances", integer(0, MAX_INT))
+    Some((
+        fields.optional("instances", integer(0, MAX_INT)),
+        fields.optional("suspend", boolean) == Some(true),
+    ))
 }
 
 /// Reads `scheduling` into `common`. Returns its back-off, which has fractions that an app's lacks.

@@ -274,7 +274,7 @@ pub(super) fn announce(api: &Api, request: &Request, event: &'static str) {
 }
 
 /// `object` without its absent and empty fields, and with whole numbers written as such.
-fn pruned(mut object: Value) -> Value {
+pub(super) fn pruned(mut object: Value) -> Value {
     if let Value::Object(fields) = &mut object {
         fields.retain(|_, value| super::model::unsupported::unless_empty(value));
         for value in fields.values_mut() {
