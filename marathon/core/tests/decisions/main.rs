@@ -5,6 +5,7 @@
 
 mod affinity;
 mod agent_feed;
+mod autoscaling;
 mod completion;
 mod containers;
 mod deployments;
@@ -31,6 +32,7 @@ mod rebalancing;
 mod removals;
 mod revisions;
 mod rollouts;
+mod routes;
 mod runtimes;
 mod scenarios;
 mod secrets;
