@@ -1,9 +1,14 @@
 //! Derives a task's health from the answers of its check: Mesos's rules for when a failure counts and is reported.
 
+use std::time::Duration;
+
 use meros_proto::time::Mono;
 
 use super::terms::HealthTerms;
 use super::watch::Answer;
+
+/// The shortest pause between the checks of a task that requests may wait for.
+const EAGER_PAUSE_MIN: Duration = Duration::from_millis(25);
 
 /// The health of one task.
 #[derive(Debug, Clone, Copy)]
@@ -57,6 +62,13 @@ impl Health {
         Verdict::Unhealthy { why, kill: self.failures >= terms.failures_max }
     }
 
+    /// For a task that requests may wait for: a twentieth of its age, while failures don't count.
+    /// A delay beyond the grace is kept, since it protects a slow start.
+    pub(super) fn eager_pause(&self, now: Mono, terms: &HealthTerms) -> Option<Duration> {
+        let pause = (now.since(self.since) / 20).max(EAGER_PAUSE_MIN).min(terms.pace.interval);
+        (terms.pace.delay <= terms.grace && self.is_starting(now + pause, terms)).then_some(pause)
+    }
+
     /// Whether it is in its grace, and was never healthy.
     pub(super) fn is_starting(&self, now: Mono, terms: &HealthTerms) -> bool {
         !self.was_healthy && !terms.grace.is_zero() && now.since(self.since) <= terms.grace
@@ -80,7 +92,6 @@ pub(super) fn failure(answer: &Answer) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
 
     use super::*;
     use crate::checks::{How, Pace};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use meros_proto::image_check::{CheckSettings, ImageCheck};
-use meros_proto::labels::IMAGE_HEALTHCHECK;
+use meros_proto::labels::{AUTOSCALE, IMAGE_HEALTHCHECK};
 use meros_proto::v1;
 use meros_proto::v1::network_info::Protocol;
 
@@ -23,6 +23,8 @@ pub struct Terms {
     pub check: Option<CheckTerms>,
     /// Set if its image's check is to become `health`, with what overrides the image's settings.
     pub of_image: Option<CheckSettings>,
+    /// Requests may wait for the task, so its health is checked often until it is first healthy.
+    pub is_eager: bool,
 }
 
 /// A check whose failures kill the task.
@@ -103,7 +105,8 @@ impl Terms {
         let of_image =
             of_image.map_err(|why| format!("The label {IMAGE_HEALTHCHECK}: {why}"))?.flatten();
         let has_any = health.is_some() || check.is_some() || of_image.is_some();
-        Ok(has_any.then_some(Self { health, check, of_image }))
+        let is_eager = task.labels.iter().flat_map(|it| &it.labels).any(|it| it.key() == AUTOSCALE);
+        Ok(has_any.then_some(Self { health, check, of_image, is_eager }))
     }
 }
 

@@ -134,7 +134,12 @@ impl Agent {
         let check = terms.check.as_ref();
         let watches = Watches {
             container: task.container.clone(),
-            health: health.map(|t| (first(Purpose::Health, t.pace), health_of(now, task))),
+            health: health.map(|t| {
+                let health = health_of(now, task);
+                let early = health.eager_pause(now.mono, t).filter(|_| terms.is_eager);
+                let delay = early.map_or(t.pace.delay, |it| it.min(t.pace.delay));
+                (first(Purpose::Health, Pace { delay, ..t.pace }), health)
+            }),
             check: check.map(|t| (first(Purpose::Check, t.pace), last_told(task, t))),
         };
         self.watches.insert(key.clone(), watches);
@@ -182,10 +187,15 @@ impl Agent {
         let terms = spec.checks.as_deref();
         let of_health =
             terms.and_then(|t| t.health.as_ref()).filter(|_| purpose == Purpose::Health);
+        let is_eager = terms.is_some_and(|it| it.is_eager);
         let early = of_health.and_then(|terms| {
             let (_, health) = self.watches.get(&key)?.health.as_ref()?;
             let waits = answer != Answer::Exited(0) && health.is_starting(now.mono, terms);
-            terms.start_interval.filter(|_| waits)
+            health
+                .eager_pause(now.mono, terms)
+                .filter(|_| is_eager)
+                .or(terms.start_interval)
+                .filter(|_| waits)
         });
         self.next_look(now, &key, purpose, early.unwrap_or(pace.interval));
         if answer == Answer::Unknown {

@@ -8,7 +8,7 @@ use meros_agent_core::input::{ContainerEvent, Found, FromMaster, Input, Room};
 use meros_agent_core::status::Status;
 use meros_proto::ids::ContainerId;
 use meros_proto::image_check::ImageCheck;
-use meros_proto::labels::IMAGE_HEALTHCHECK;
+use meros_proto::labels::{AUTOSCALE, IMAGE_HEALTHCHECK};
 use meros_proto::v1;
 use meros_proto::v1::TaskState::{self, *};
 use meros_proto::v1::framework_info::capability::Type as Capability;
@@ -396,4 +396,18 @@ fn an_images_check_is_ignored_unless_the_task_asks_for_it() {
     assert_eq!(said(&statuses(&mut bench))[1..], [(TaskRunning, None, None)]);
     bench.pass(40 * SECOND);
     assert!(bench.looks().is_empty());
+}
+
+#[test]
+fn a_task_of_an_autoscaled_app_is_checked_often_until_it_is_healthy() {
+    let label = v1::Label { key: Some(AUTOSCALE.into()), value: Some(r#"{"max":2}"#.into()) };
+    let labels = Some(v1::Labels { labels: vec![label] });
+    let (mut bench, _) = running(v1::TaskInfo { labels, ..healthy_http() });
+    for status in [500, 500, 500, 200, 200] {
+        bench.pass(Duration::from_millis(25));
+        answer(&mut bench, Answer::Http(status));
+    }
+    assert_eq!(said(&statuses(&mut bench)), [(TaskRunning, HEALTH, Some(true))]);
+    bench.pass(SECOND);
+    assert_eq!(bench.looks(), []);
 }
