@@ -18,8 +18,10 @@ mod search;
 mod variables;
 mod yaml;
 
+mod autoscale;
 mod defaults;
 mod deploy;
+mod domains;
 mod health;
 mod hooks;
 mod jobs;

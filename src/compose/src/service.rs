@@ -20,7 +20,9 @@ use crate::node::{Content, Node};
 use crate::project::{Project, read_text, shown};
 use crate::report::{Checked, Report};
 use crate::variables::{self, Variables};
-use crate::{deploy, health, options, ordered, ports, restart, secrets, storage};
+use crate::{
+    autoscale, deploy, domains, health, options, ordered, ports, restart, secrets, storage,
+};
 
 /// Beside those of [`options`].
 const KEYS: &str = "image build pull_policy privileged tty command entrypoint environment env_file \
@@ -56,7 +58,7 @@ pub(crate) struct Service<'a> {
 impl Service<'_> {
     pub(crate) fn map(&mut self) {
         // Later steps look at what earlier ones have set.
-        let common: [Step; 12] = [
+        let common: [Step; 13] = [
             identity,
             image,
             command,
@@ -67,6 +69,7 @@ impl Service<'_> {
             secrets::map,
             deploy::replicas,
             ordered::map,
+            autoscale::map,
             deploy::resources,
             deploy::placement,
         ];
@@ -74,7 +77,7 @@ impl Service<'_> {
             Kind::App => &[health::map, ports::map, restart::map, deploy::updates],
             Kind::Job | Kind::LikelyJob => &[],
         };
-        for step in common.iter().chain(own).chain(&[expand_templates as Step]) {
+        for step in common.iter().chain(own).chain(&[domains::map as Step, expand_templates]) {
             let result = step(self);
             self.report.check(result);
         }

@@ -9,7 +9,7 @@ const MAPS: [&str; 4] = ["env", "environment", "labels", "options"];
 /// They hold text or lists of it.
 const TEXTS: &str = "acceptedResourceRoles affinity antiAffinity app args argv cmd constraints \
     containerPath dependencies description destPath endpoint field hostPath id image jobs key name \
-    network path portName priorityClass role user value";
+    network path portName priorityClass query role user value";
 
 /// Whether a value below these keys is text, also if it looks like a number or a switch.
 pub fn is_text(keys: &[&str]) -> bool {

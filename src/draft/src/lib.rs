@@ -8,8 +8,10 @@ mod draft;
 pub mod json;
 mod mistake;
 
+pub mod autoscale;
 pub mod configs;
 pub mod constraints;
+pub mod domains;
 pub mod fields;
 pub mod health;
 pub mod mounts;

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_LOCAL, PUBLISH_MODE};
 use serde_json::{Value, json};
 
+use crate::domains::routed_ports;
 use crate::json::{items, text};
 use crate::{Draft, Mistake, push};
 
@@ -163,7 +164,16 @@ impl Published {
     pub fn remove_from(&self, draft: &mut Draft) -> Result<(), Mistake> {
         let names_protocol = self.text.contains('/') || self.text.contains("protocol=");
         let protocol = |port: &Port| names_protocol.then_some(port.protocol);
-        self.ports.iter().try_for_each(|port| unpublish(draft, port.target, protocol(port)))
+        let routed = routed_ports(draft);
+        self.ports.iter().try_for_each(|port| unpublish(draft, port.target, protocol(port)))?;
+        if routed_ports(draft) != routed {
+            let what = format!(
+                "--publish-rm {self}: a domain leads to this port, or to a later one by its position"
+            );
+            return Err(Mistake::new(what)
+                .hint("add --domain-rm NAME, and --domain NAME:PORT to keep it".to_owned()));
+        }
+        Ok(())
     }
 
     /// The same ports, closed to hosts outside the cluster.
@@ -192,7 +202,7 @@ fn listed<'a>(mapping: &'a Value, label: &str) -> impl Iterator<Item = &'a str> 
     text(&mapping["labels"][label]).split(',').map(str::trim).filter(|port| !port.is_empty())
 }
 
-fn has_protocol(mapping: &Value, protocol: &str) -> bool {
+pub(crate) fn has_protocol(mapping: &Value, protocol: &str) -> bool {
     mapping["protocol"].as_str().unwrap_or("tcp").split(',').any(|one| one == protocol)
 }
 

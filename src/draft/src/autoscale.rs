@@ -1,0 +1,128 @@
+//! An app's `autoscale`.
+
+use std::time::Duration;
+
+use meros_proto::labels::AUTOSCALE;
+use serde_json::{Value, json};
+
+use crate::units::seconds;
+use crate::{Draft, Mistake};
+
+/// What `--autoscale` says.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bounds {
+    Between(u32, u32),
+    Off,
+}
+
+/// Settings that are `None` stay as the app has them. A target of 0 and an empty query are removed.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Scaling<'a> {
+    pub bounds: Option<Bounds>,
+    pub cpu_percent: Option<f64>,
+    pub memory_percent: Option<f64>,
+    pub requests_per_second: Option<f64>,
+    pub query: Option<&'a str>,
+    /// For each instance.
+    pub query_target: Option<f64>,
+    pub idle: Option<Duration>,
+    pub up_window: Option<Duration>,
+    pub down_window: Option<Duration>,
+}
+
+/// Parses `MIN:MAX`, `MIN-MAX`, `MIN..MAX` or `off`.
+pub fn bounds(text: &str) -> Result<Bounds, String> {
+    let parts = text.split_once([':', '-']).or(text.split_once(".."));
+    match parts.map(|(min, max)| (min.trim().parse(), max.trim().parse())) {
+        _ if text.trim().eq_ignore_ascii_case("off") => Ok(Bounds::Off),
+        Some((Ok(min), Ok(max))) if max >= 1 && max >= min => Ok(Bounds::Between(min, max)),
+        Some((Ok(_), Ok(_))) => Err("MAX must be at least 1, and at least MIN".to_owned()),
+        _ => Err("expecting MIN:MAX, such as 1:10, or off".to_owned()),
+    }
+}
+
+/// Parses a number from 0 on.
+pub fn target(text: &str) -> Result<f64, String> {
+    let number = text.trim().parse().ok().filter(|it: &f64| it.is_finite() && *it >= 0.0);
+    number.ok_or_else(|| "expecting a number such as 50".to_owned())
+}
+
+/// The same with an optional `%`.
+pub fn percent(text: &str) -> Result<f64, String> {
+    let number =
+        target(text.trim().trim_end_matches('%')).ok().filter(|it| *it == 0.0 || *it >= 1.0);
+    number.ok_or_else(|| "expecting a percentage such as 70".to_owned())
+}
+
+/// Whether a definition, as Marathon shows it, is autoscaled.
+pub fn is_on(definition: &Value) -> bool {
+    let label = definition["labels"][AUTOSCALE].as_str().unwrap_or_default();
+    serde_json::from_str::<Value>(label).is_ok_and(|it| !it["max"].is_null())
+}
+
+/// For an attempt to set the number of instances of such an app.
+pub fn number_is_managed(id: &str) -> Mistake {
+    Mistake::new(format!("{id} is autoscaled, so its load decides the number of instances")).hint(format!(
+        "`meros app update {id} --autoscale MIN:MAX` sets the bounds, `--autoscale off` ends that, \
+         and `meros app suspend {id}` stops it"
+    ))
+}
+
+impl Scaling<'_> {
+    /// # Errors
+    /// Settings for an app that isn't autoscaled.
+    pub fn apply(self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
+        let mut all = Value::Object(draft.extension("autoscale", AUTOSCALE));
+        match self.bounds {
+            Some(Bounds::Between(min, max)) => (all["min"], all["max"]) = (min.into(), max.into()),
+            Some(Bounds::Off) => all = json!({}),
+            None if self == Self::default() => return Ok(()),
+            None => {}
+        }
+        if all["max"].is_null() && (Self { bounds: None, ..self }) != Self::default() {
+            return Err(Mistake::new("the app isn't autoscaled".to_owned())
+                .hint("add --autoscale MIN:MAX".to_owned()));
+        }
+        self.set_targets(&mut all);
+        if let Some(idle) = self.idle {
+            all["idleSeconds"] = seconds(idle).into();
+        }
+        for (key, window) in [("scaleUp", self.up_window), ("scaleDown", self.down_window)] {
+            if let Some(window) = window {
+                object_at(&mut all, key)["stabilizationWindowSeconds"] = seconds(window).into();
+            }
+        }
+        all.as_object_mut().into_iter().for_each(|it| it.retain(|_, value| !value.is_null()));
+        draft.set("autoscale", all, option);
+        Ok(())
+    }
+
+    fn set_targets(self, all: &mut Value) {
+        for (key, target) in [
+            ("cpuPercent", self.cpu_percent),
+            ("memoryPercent", self.memory_percent),
+            ("requestsPerSecond", self.requests_per_second),
+        ] {
+            if let Some(target) = target {
+                all[key] = json!((target > 0.0).then_some(target));
+            }
+        }
+        if let Some(target) = self.query_target {
+            all["prometheus"] =
+                json!({"query": all["prometheus"]["query"], "targetPerInstance": target});
+        }
+        match self.query {
+            Some("") => all["prometheus"] = Value::Null,
+            Some(query) => object_at(all, "prometheus")["query"] = query.into(),
+            None => {}
+        }
+    }
+}
+
+/// A label that the user has typed may have anything there.
+fn object_at<'a>(all: &'a mut Value, key: &str) -> &'a mut Value {
+    if !all[key].is_object() {
+        all[key] = json!({});
+    }
+    &mut all[key]
+}
