@@ -173,6 +173,10 @@ impl Follower {
             }
             let mut is_done = true;
             for state in &states {
+                // Only routes, autoscaling and a canary's traffic change beside another deployment.
+                if state.app["version"] == version && items(&state.app["deployments"]).len() > 0 {
+                    continue;
+                }
                 self.check_progress(state, version)?;
                 is_done &= state.is_as_requested();
                 for task in state.serving() {

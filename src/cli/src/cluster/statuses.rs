@@ -10,9 +10,10 @@ use serde_json::Value;
 use super::deployment::updated;
 use crate::client::api::Api;
 use crate::failure::Failure;
+use crate::output::numbers::ago;
 
 /// The most urgent first.
-pub(crate) const STATES: [&str; 10] = [
+pub(crate) const STATES: [&str; 11] = [
     "failed",
     "failing",
     "unhealthy",
@@ -21,6 +22,7 @@ pub(crate) const STATES: [&str; 10] = [
     "deploying",
     "starting",
     "running",
+    "idle",
     "completed",
     "suspended",
 ];
@@ -58,6 +60,10 @@ pub(crate) struct Status {
     pub(crate) progress: Value,
     pub(crate) last_task_failure: Value,
     pub(crate) last_restart: Value,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub(crate) autoscale: Value,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) route_notes: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -110,6 +116,31 @@ impl Status {
             Some(progress) => format!("{}, {progress}", self.state),
             None => self.state.clone(),
         }
+    }
+
+    /// The autoscaler's bounds and last decisions, and what Marathon says about the route, each with a heading.
+    pub(crate) fn notes(&self) -> Vec<(&'static str, String)> {
+        let decision = |key: &str| {
+            let it = self.autoscale.get(key)?;
+            let outcome = match it["from"] == it["to"] {
+                true => format!("stays at {}", it["to"]),
+                false => format!("from {} to {}", it["from"], it["to"]),
+            };
+            Some(format!("{outcome}, {}: {}", ago(text(&it["at"])), text(&it["reason"])))
+        };
+        let pause = if self.state == "suspended" { ", once it is resumed" } else { "" };
+        let bounds = self
+            .autoscale
+            .get("max")
+            .map(|max| format!("{} to {max} instances{pause}", self.autoscale["min"]));
+        let (last, change) = (decision("lastDecision"), decision("lastChange"));
+        let all = [
+            ("autoscale", bounds),
+            ("decision", last.filter(|it| Some(it) != change.as_ref())),
+            ("scaled", change),
+        ];
+        let routes = self.route_notes.iter().map(|it| ("gateway", it.clone()));
+        all.into_iter().filter_map(|(name, text)| Some((name, text?))).chain(routes).collect()
     }
 
     /// `2/3`

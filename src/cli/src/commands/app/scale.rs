@@ -1,5 +1,6 @@
 //! `scale`, `suspend` and `resume` of apps, pods and groups.
 
+use meros_draft::autoscale;
 use meros_proto::labels::GLOBAL;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
@@ -47,6 +48,16 @@ pub(super) async fn run(scope: Scope, Flags { ids, by, change }: Flags) -> Resul
                 Amount::To(count) => count,
                 Amount::By(factor) => (member.instances() as f64 * factor).ceil() as u32,
             };
+            if autoscale::is_on(&member.definition)
+                && ![Amount::To(0), Amount::By(0.0)].contains(&amount)
+            {
+                let mistake = autoscale::number_is_managed(&member.id);
+                if found.kind != Kind::Group {
+                    return Err(mistake.into());
+                }
+                errln!("{mistake}");
+                continue;
+            }
             // The last one counts, so that `shop=2 shop/db=1` makes an exception.
             wanted.retain(|(other, _): &(Found, u32)| other.id != member.id);
             wanted.push((member, count));
@@ -114,6 +125,9 @@ async fn set(change: &Change, wanted: Vec<(Found, u32)>) -> Result<(), Failure> 
     for (pod, count) in pods {
         let mut body = pod.definition.clone();
         body["scaling"] = json!({"kind": "fixed", "instances": count});
+        if count == 0 && autoscale::is_on(&body) {
+            body["scaling"]["suspend"] = true.into();
+        }
         let request = ChangeRequest::for_app(Method::PUT, &pod.id, Some(body));
         change.clone().make(ChangeRequest { path: pod.path(), ..request }).await?;
     }

@@ -76,6 +76,11 @@ pub(super) async fn ps(
         }
         let present = tasks.len() as u64 + completed(app) + given_up(app);
         match app["instances"].as_u64().unwrap_or(0).saturating_sub(present) {
+            0 if present == 0
+                && statuses.iter().any(|it| app["id"] == it.id && it.state == "idle") =>
+            {
+                row(["-", "idle", "", "", ""], app);
+            }
             0 if present == 0 => row(["-", "suspended", "", "", ""], app),
             0 => {}
             missing => row([&format!("{missing} missing"), "waiting", "", "", ""], app),

@@ -2,7 +2,10 @@
 //!
 //! What they have in common with Compose's keys is mapped in `meros_draft`.
 
+mod autoscale;
+mod canaries;
 pub(super) mod container;
+mod domains;
 mod environment;
 mod health;
 pub(super) mod network;
@@ -64,6 +67,10 @@ pub(super) struct Settings {
     #[command(flatten)]
     placement: PlacementFlags,
     #[command(flatten)]
+    domains: domains::DomainFlags,
+    #[command(flatten)]
+    autoscale: autoscale::AutoscaleFlags,
+    #[command(flatten)]
     resources: resources::ResourceFlags,
     #[command(flatten)]
     storage: storage::StorageFlags,
@@ -75,6 +82,8 @@ pub(super) struct Settings {
     restarts: restarts::RestartFlags,
     #[command(flatten)]
     upgrade: upgrade::UpgradeFlags,
+    #[command(flatten)]
+    canaries: canaries::CanaryFlags,
     #[command(flatten)]
     order: ordered::OrderFlags,
     #[command(flatten)]
@@ -101,7 +110,9 @@ impl Settings {
         self.unsupported.refuse()?;
         let earlier_templates = templates::values(draft);
         // Later steps look at what earlier ones have set.
+        self.autoscale.apply(draft)?;
         if let Some(replicas) = self.replicas {
+            autoscale::check_number_is_free(draft)?;
             draft.set("instances", replicas, "--replicas");
         }
         if let Some(is_global) = self.mode {
@@ -118,9 +129,11 @@ impl Settings {
         if let Some(mode) = &self.endpoint_mode {
             meros_draft::ports::set_virtual_addresses(draft, mode == "vip", "--endpoint-mode");
         }
+        self.domains.apply(draft)?;
         self.health.apply(draft)?;
         self.restarts.apply(draft);
         self.upgrade.apply(draft);
+        self.canaries.apply(draft);
         apply_templates(draft, &earlier_templates);
         draft.name("/container/docker/parameters", "options");
         Ok(())

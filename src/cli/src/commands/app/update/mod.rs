@@ -5,6 +5,7 @@ mod pod;
 mod typed;
 
 use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::domains::{Domain, domain};
 use meros_draft::ports::{Published, published};
 use meros_draft::{Draft, Mistake, configs, mounts, secrets};
 use meros_sdk::http::{Method, StatusCode};
@@ -67,6 +68,9 @@ struct Removals {
     /// Publish a port no longer: the one that the app listens on
     #[arg(long, help_heading = "Removing", value_name = "PORT", value_parser = published)]
     publish_rm: Vec<Published>,
+    /// Remove a domain; its port stays
+    #[arg(long, help_heading = "Removing", value_name = "NAME[/PATH]", value_delimiter = ',', value_parser = domain)]
+    domain_rm: Vec<Domain>,
     /// Unset an environment variable
     #[arg(long, help_heading = "Removing", value_name = "NAME")]
     env_rm: Vec<String>,
@@ -294,6 +298,9 @@ impl Flags {
 impl Removals {
     fn apply(&self, draft: &mut Draft) -> Result<Vec<Mistake>, Mistake> {
         let mut absent = Vec::new();
+        for domain in &self.domain_rm {
+            absent.extend(domain.remove_from(draft, &format!("--domain-rm {domain}")).err());
+        }
         self.publish_rm.iter().try_for_each(|ports| ports.remove_from(draft))?;
         let constraints = self.constraint_rm.iter().map(|it| ("--constraint-rm ", it));
         let preferences =

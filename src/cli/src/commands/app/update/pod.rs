@@ -8,7 +8,7 @@ use super::{Edit, Flags, Found};
 use crate::failure::Failure;
 
 /// Fields of an app, and where a pod has the same values.
-const IN_POD: [(&str, &str); 10] = [
+const IN_POD: [(&str, &str); 12] = [
     ("instances", "/scaling/instances"),
     ("labels", "/labels"),
     ("upgradeStrategy", "/scheduling/upgrade"),
@@ -16,6 +16,8 @@ const IN_POD: [(&str, &str); 10] = [
     ("backoffFactor", "/scheduling/backoff/backoffFactor"),
     ("global", "/global"),
     ("rollout", "/rollout"),
+    ("routes", "/routes"),
+    ("autoscale", "/autoscale"),
     ("placement", "/placement"),
     ("disruptionBudget", "/disruptionBudget"),
     ("priorityClass", "/priorityClass"),
@@ -51,6 +53,10 @@ pub(super) fn edit(flags: &Flags, before: Found) -> Result<Edit, Failure> {
     let mut draft = Draft::of(app);
     let absent = flags.apply(&mut draft)?;
     let changes = draft.changes();
+    if changes.get("portDefinitions").is_some() {
+        return Err(Failure::new(format!("--domain: {} has no such endpoint", before.id))
+            .hint("add one to its definition, with \"hostPort\": 0"));
+    }
     for (field, place) in &places {
         changes.get(*field).into_iter().for_each(|value| *at(&mut pod, place) = value.clone());
     }

@@ -12,7 +12,12 @@ const OF_POD: &str = "--container --rollback --dry-run --quiet --replicas --mode
     --placement --affinity --anti-affinity --rebalance --priority-class --restart-delay --parallelism \
     --update-order --update-delay --update-monitor --update-deadline --update-max-failure-ratio \
     --update-failure-action --min-available --max-unavailable --rollback-parallelism --rollback-order \
-    --rollback-delay --rollback-monitor --rollback-max-failure-ratio --rollback-failure-action";
+    --rollback-delay --rollback-monitor --rollback-max-failure-ratio --rollback-failure-action \
+    --autoscale --autoscale-cpu --autoscale-memory --autoscale-requests --autoscale-query --autoscale-query-target \
+    --autoscale-idle --autoscale-up-window --autoscale-down-window --canary --canary-traffic \
+    --canary-max-error-ratio --canary-min-requests --domain --domain-rm --domain-https-redirect --domain-hsts \
+    --domain-sticky --domain-http2 --domain-strip-path --domain-allow --domain-max-body --domain-rate-limit \
+    --domain-timeout";
 
 /// Options that change one container of a pod.
 const OF_CONTAINER: &str = "--image --pull --cmd --args COMMAND --cpus --memory --reserve-cpu --limit-cpu \
@@ -20,7 +25,7 @@ const OF_CONTAINER: &str = "--image --pull --cmd --args COMMAND --cpus --memory 
 
 /// Options that say what an app is and where it is reached, which the members of a group don't share.
 const OF_ONE: &str = "--container --image --cmd --args COMMAND --entrypoint --publish --publish-rm --hostname \
-    --health-cmd --health-http";
+    --health-cmd --health-http --domain";
 
 /// The options on the command line by their long names, without those that all changes have.
 #[derive(Debug)]
