@@ -75,6 +75,7 @@ fn print_facts(state: &AppState, status: &Status, definition: &Value, networks: 
         ("restarts", restarts(status).unwrap_or_default()),
         ("update", updated([&app["progress"]]).unwrap_or_default()),
     ]);
+    facts::print(status.notes());
     let volumes = removal::persistent_volumes(definition);
     facts::print(volumes.iter().map(|volume| ("volume", format!("{volume}, persistent"))));
     let lists = [&definition["container"]["volumes"], &definition["volumes"]];

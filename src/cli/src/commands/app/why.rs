@@ -34,7 +34,7 @@ pub(crate) async fn run(cluster: &Cluster, found: Found, format: Format) -> Resu
     members.retain(|it| it.kind != Kind::Group);
     let count = members.len();
     if !format.is_data() {
-        members.retain(|it| !matches!(&*it.state, "running" | "completed" | "suspended"));
+        members.retain(|it| !matches!(&*it.state, "running" | "idle" | "completed" | "suspended"));
         outln!("{}: {} of {count} apps and pods are as requested", found.id, count - members.len());
     }
     for member in members {
@@ -97,6 +97,8 @@ async fn explain(
             "lastTaskFailure": app["lastTaskFailure"],
             "state": status.state,
             "restarts": status.restarts,
+            "autoscale": status.autoscale,
+            "routeNotes": status.route_notes,
             "givenUp": given_up(app),
             "absentAgents": absent,
             "pulls": pulls,
@@ -106,6 +108,7 @@ async fn explain(
     }
     let (up, wanted) = (state.serving().count(), state.wanted());
     match state.count_earlier_up() {
+        _ if status.state == "idle" => outln!("{}: idle until the next request", state.id()),
         0 => outln!("{}: {up} of {wanted} instances are up", state.id()),
         old => outln!(
             "{}: {} of {wanted} instances are up, {old} with an earlier revision",
@@ -113,6 +116,7 @@ async fn explain(
             up + old
         ),
     }
+    status.notes().iter().for_each(|(name, note)| outln!("  {name}: {}", escape(note)));
     if let count @ 1.. = completed(app) {
         let id = state.id();
         outln!("  {count} exited with 0, which ends an instance under the app's restart policy");
