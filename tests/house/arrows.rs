@@ -93,9 +93,11 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-web",
         ],
     ),
+    ("meros-autoscale", &[]),
     (
         "meros-marathon-core",
         &[
+            "meros-autoscale",
             "meros-secrets",
             "meros-namespaces",
             "meros-objects",
@@ -160,6 +162,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-marathon",
         &[
+            "meros-autoscale",
             "meros-namespaces",
             "meros-marathon-core",
             "meros-objects",
