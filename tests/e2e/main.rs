@@ -62,6 +62,7 @@ mod app_orphans;
 mod app_pulls;
 mod app_restarts;
 mod app_rollouts;
+mod app_routes;
 mod app_run;
 mod app_updates;
 mod app_volumes;
@@ -100,6 +101,7 @@ mod state;
 mod tls;
 mod volumes;
 
+mod autoscaling;
 mod bad_apps;
 mod bad_calls;
 mod floods;
