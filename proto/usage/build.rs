@@ -9,5 +9,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     prost.type_attribute("AppKey", "#[derive(PartialOrd, Ord)]");
     Ok(tonic_prost_build::configure()
         .build_transport(false)
+        .codec_path("crate::codec::SmallBuffers")
         .compile_fds_with_config(files, prost)?)
 }
