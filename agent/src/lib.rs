@@ -32,6 +32,7 @@ pub mod launcher;
 mod runtimes;
 pub mod sandbox;
 mod transfer;
+mod usage;
 mod volumes;
 
 mod executor;

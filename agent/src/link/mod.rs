@@ -24,7 +24,7 @@ use meros_proto::link;
 use meros_proto::versions::FETCH_AHEAD;
 use meros_runtime::tls::enrol::REVOKED;
 use rand::rngs::StdRng;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -59,6 +59,8 @@ pub(crate) enum Order {
 pub(crate) struct Registration {
     pub(crate) master: String,
     pub(crate) agent: AgentId,
+    /// The link's connection.
+    pub(crate) channel: tonic::transport::Channel,
 }
 
 /// The way to the link. Never blocks.
@@ -136,6 +138,11 @@ impl Link {
     pub(crate) fn announcing(mut self, features: Vec<String>) -> Self {
         self.features.extend(features);
         self
+    }
+
+    /// With whom the agent is registered, now and from now on.
+    pub(crate) fn registration(&self) -> watch::Receiver<Option<Registration>> {
+        self.masters.registration()
     }
 
     /// Runs until `done` is cancelled; what is queued by then is still sent. What comes goes to

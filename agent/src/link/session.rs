@@ -81,6 +81,7 @@ pub(super) struct Session {
     number: u64,
     /// The term in which the master leads. Masters before 0.3.0 name none.
     pub(super) term: Option<u64>,
+    channel: tonic::transport::Channel,
     to_master: mpsc::Sender<link::FromAgent>,
     from_master: Streaming<link::FromMaster>,
     registered: bool,
@@ -131,7 +132,7 @@ impl Session {
         if let Some(lost) = lost.and_then(|lost| lost.parse().ok()) {
             request.metadata_mut().insert(versions::LOST_HEADER, lost);
         }
-        let answer = AgentLinkClient::new(channel)
+        let answer = AgentLinkClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_MAX)
             .connect(request)
             .await?;
@@ -154,6 +155,7 @@ impl Session {
                 Ok(Self {
                     number,
                     term,
+                    channel,
                     to_master,
                     from_master,
                     registered: false,
@@ -271,7 +273,8 @@ impl Session {
                 {
                     membership.name_agent(name, &master).await;
                 }
-                masters.set_registration(Some(Registration { master, agent: agent.clone() }));
+                let (agent, channel) = (agent.clone(), self.channel.clone());
+                masters.set_registration(Some(Registration { master, agent, channel }));
             }
             // The master ends the stream at once, which says less than this.
             FromMaster::Refused { reason, .. } => self.refusal = Some(reason.clone()),

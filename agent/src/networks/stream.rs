@@ -91,7 +91,7 @@ async fn stay(
 }
 
 async fn carry(
-    Registration { master, agent }: &Registration,
+    Registration { master, agent, .. }: &Registration,
     identities: &Identities,
     events: &mpsc::Sender<Event>,
     pause: &mut Duration,

@@ -49,6 +49,7 @@ use crate::networks::{Leader, Networks};
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
 use crate::prepare::{Hook, Preparer, TaskPlugins};
 use crate::runtimes::{Router, Runtimes, Standby};
+use crate::usage::{self, Meter, Source};
 use crate::volumes::{Drivers, Volumes};
 use crate::{background, describe, oversubscription, random, reconfigure, simulate, work_dir};
 
@@ -336,6 +337,10 @@ async fn run_role(
     });
     let deleting = image_volumes.clone().run(config.gc.delay, runtimes.clone());
     upkeep.spawn("image volumes", async |done| _ = done.run_until_cancelled(deleting).await);
+    let meter = Meter::new(containerizer.clone(), runtimes.clone(), work_dir.path().to_owned());
+    let samples = Source::Measured(Box::new(meter));
+    let reporting = usage::report(link.registration(), inbox.clone().into(), samples);
+    upkeep.spawn("usage", async |done| _ = done.run_until_cancelled(reporting).await);
     let gc_metrics = upkeep.tend_sandboxes(&config, work_dir.path(), &inbox.clone().into());
     let link = tokio::spawn(link.run(inbox.clone(), link_done.clone()));
     let api = Api::new(Arc::clone(&host), inbox.clone(), guard, plugins.disabled_endpoints)

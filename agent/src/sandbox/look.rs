@@ -25,7 +25,7 @@ pub(super) async fn aside<T: Send + 'static>(
 }
 
 /// The agent's state. `None`: it stops.
-pub(super) async fn view(inbox: &Mailbox) -> Option<View> {
+pub(crate) async fn view(inbox: &Mailbox) -> Option<View> {
     let (sender, receiver) = oneshot::channel();
     let reply = Reply::new(move |view: View| drop(sender.send(view)));
     inbox.send(Input::View { caller: Caller::default(), reply }).await.ok()?;

@@ -18,4 +18,4 @@ pub mod volumes;
 
 pub(crate) mod access;
 pub(crate) mod directory;
-mod look;
+pub(crate) mod look;

@@ -21,6 +21,7 @@ mod record;
 mod adopt;
 mod containers;
 mod pretend;
+mod usage;
 
 mod api;
 mod effects;
@@ -30,3 +31,4 @@ pub use terms::{Simulation, Terms};
 
 pub(crate) use herd::Member;
 pub(crate) use run::run;
+pub(crate) use usage::samples;

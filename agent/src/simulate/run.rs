@@ -43,6 +43,7 @@ use crate::host::Host;
 use crate::link::{Dialling, Link, LinkHandle, Masters};
 use crate::mailbox::Mailbox;
 use crate::random;
+use crate::usage::{self, Source};
 use crate::work_dir::IDENTITY;
 
 /// The file in the work directory that all records are in.
@@ -257,6 +258,7 @@ fn talk(links: Vec<Link>, inbox: &Inbox<(Member, Input)>, done: &CancellationTok
     for (member, link) in (0..).map(Member).zip(links) {
         let mailbox = Mailbox::Shared(member, inbox.clone());
         let span = info_span!("link", agent = member.number());
+        talking.spawn(usage::report(link.registration(), mailbox.clone(), Source::Simulated));
         talking.spawn(link.run(mailbox, done.clone()).instrument(span));
     }
     talking.close();

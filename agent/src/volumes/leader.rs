@@ -141,7 +141,7 @@ impl Leader {
         loop {
             let registration = way.registration.borrow_and_update().clone();
             let staying = async {
-                let Some(Registration { master, agent: id }) = registration else {
+                let Some(Registration { master, agent: id, .. }) = registration else {
                     return std::future::pending().await;
                 };
                 let agent = Agent { id: id.to_string(), ..agent.clone() };

@@ -73,8 +73,9 @@ pub(super) fn count(usage: &mut ResourceStatistics, pid: u32) {
         let field =
             |number: usize| fields.get(number - 3).and_then(|text| text.parse::<u64>().ok());
         let of = |number| field(number).unwrap_or_default();
-        user += of(14);
-        system += of(15);
+        // With the times of children that have ended, or a shell script would seem to be idle.
+        user += of(14) + of(16);
+        system += of(15) + of(17);
         pages += of(24);
         processes += 1;
         threads += u32::try_from(of(20)).unwrap_or_default();

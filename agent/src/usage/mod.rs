@@ -1,0 +1,12 @@
+//! Sends the leader what this agent's tasks and its host use.
+//!
+//! Start at [`report`]. The [`Meter`] reads the statistics that `/monitor/statistics` also shows.
+
+mod meter;
+mod stream;
+
+mod host;
+mod working_set;
+
+pub(crate) use meter::Meter;
+pub(crate) use stream::{Source, report};

@@ -1,0 +1,91 @@
+//! The `Report` stream, on the connection of the agent's link.
+
+use std::time::Duration;
+
+use meros_usage_link::sampling_client::SamplingClient;
+use meros_usage_link::{AgentSamples, SamplingSettings};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
+use tracing::debug;
+
+use super::Meter;
+use crate::link::Registration;
+use crate::mailbox::Mailbox;
+use crate::sandbox::look;
+use crate::simulate;
+
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+pub(crate) enum Source {
+    Measured(Box<Meter>),
+    Simulated,
+}
+
+/// Reports to whichever master the agent is registered with, until its link has ended.
+pub(crate) async fn report(
+    mut registration: watch::Receiver<Option<Registration>>,
+    core: Mailbox,
+    mut source: Source,
+) {
+    loop {
+        let current = registration.borrow_and_update().clone();
+        let reporting = async {
+            if let Some(current) = current {
+                keep_open(&current, &core, &mut source).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = reporting => {}
+            changed = registration.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Returns if the master is of a release without samples.
+async fn keep_open(registration: &Registration, core: &Mailbox, source: &mut Source) {
+    let mut pause = PAUSE_MIN;
+    loop {
+        // At first too: a new leader is busy with registrations.
+        sleep(rand::random_range(pause / 4..=pause)).await;
+        match send(registration, core, source).await {
+            Err(status) if status.code() == Code::Unimplemented => return,
+            ended => debug!(?ended, "the stream of usage samples has ended"),
+        }
+        pause = PAUSE_MAX.min(pause * 2);
+    }
+}
+
+async fn send(to: &Registration, core: &Mailbox, source: &mut Source) -> Result<(), Status> {
+    let (queue, queued) = mpsc::channel(1);
+    let first = AgentSamples { agent_id: to.agent.to_string(), ..AgentSamples::default() };
+    queue.try_send(first).expect("the queue is new");
+    let mut client = SamplingClient::new(to.channel.clone());
+    let mut answers = client.report(ReceiverStream::new(queued)).await?.into_inner();
+    let Some(SamplingSettings { interval_ms, salt }) = answers.message().await? else {
+        return Ok(());
+    };
+    let interval = Duration::from_millis(interval_ms.into()).max(INTERVAL_MIN);
+    // Spreads the agents over the interval.
+    let phase = rand::random_range(Duration::ZERO..interval);
+    let mut ticks = interval_at(Instant::now() + phase, interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {}
+            ended = answers.message() => return ended.map(drop),
+        }
+        let (Ok(room), Some(view)) = (queue.reserve().await, look::view(core).await) else {
+            return Ok(());
+        };
+        room.send(match source {
+            // Boxed, so that it takes no memory in each simulated agent.
+            Source::Measured(meter) => Box::pin(meter.sample(&view, salt)).await,
+            Source::Simulated => simulate::samples(&view, salt),
+        });
+    }
+}
