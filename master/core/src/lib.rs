@@ -58,7 +58,7 @@ pub use config::Config;
 pub use constraints::{ConstraintError, OfferConstraints, PatternError, PatternLimits};
 pub use demand::{
     Demand, DemandExplanation, DemandReport, DemandState, HoldExplanation, HoldReason, Preemption,
-    PreemptionOutcome, Shape,
+    PreemptionOutcome, Shape, UnmetDemand,
 };
 pub use explain::Explanation;
 pub use extension::{EvictionAnswer, ExtensionCall, FetchRequest};

@@ -14,6 +14,7 @@ use meros_proto::time::{Now, Timestamp};
 
 use crate::Master;
 use crate::agents::{RemainingTask, remaining_tasks};
+use crate::demand::UnmetDemand;
 use crate::frameworks::{Connection, Framework};
 use crate::input::SchedulerCall;
 use crate::maintenance::InverseOffer;
@@ -46,6 +47,7 @@ pub struct Snapshot {
     pub inverse_offers: BTreeMap<FrameworkId, Vec<Arc<InverseOffer>>>,
     /// Operations with an id whose final status isn't acknowledged yet.
     pub operations: Vec<OperationView>,
+    pub unmet_demand: UnmetDemand,
     /// Events since the master's start.
     pub counters: Counters,
 }
@@ -265,6 +267,7 @@ impl CallCounters {
 
 impl Master {
     pub(crate) fn snapshot(&mut self, now: Now) -> Snapshot {
+        let unmet_demand = self.unmet_demand(now);
         let agents = self.agents.views(self.registry.state());
         let frameworks = self.frameworks.by_id.values();
         let registry = self.registry.state();
@@ -294,6 +297,7 @@ impl Master {
             roles: self.views_of_roles(),
             inverse_offers: self.inverse_offers.by_framework(),
             operations: self.operations.views(),
+            unmet_demand,
             counters: self.counters,
         }
     }

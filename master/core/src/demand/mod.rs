@@ -36,6 +36,7 @@ mod victims;
 mod classes;
 mod explain;
 mod invariants;
+mod unmet;
 mod wiring;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +50,7 @@ pub(crate) use places::Ended;
 pub use preemption::{Preemption, PreemptionOutcome};
 pub use report::{Demand, DemandReport};
 pub use shape::Shape;
+pub use unmet::UnmetDemand;
 
 use crate::agents::Agents;
 use crate::allocator::{Allocator, AllocatorInput, HoldId};

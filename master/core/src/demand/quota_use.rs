@@ -65,6 +65,20 @@ impl QuotaUse {
         })
     }
 
+    /// Adds as many of `count` tasks as the limits of `role` allow, and returns their number.
+    pub(super) fn admit(&mut self, role: &Role, each: &Quantities, count: u32) -> u32 {
+        let Some((quota, consumed)) = self.0.get_mut(&role.top_level()) else { return count };
+        let allowed = each.iter().filter_map(|(name, amount)| {
+            let left = quota.limits.get(name)?.saturating_sub(consumed.get(name));
+            // In thousandths, so that the division is exact.
+            let [left, amount] = [left, amount].map(|it| (it.as_f64() * 1e3).round() as u64);
+            u32::try_from(left.checked_div(amount)?).ok()
+        });
+        let count = allowed.fold(count, u32::min);
+        each.iter().for_each(|(name, amount)| consumed.add(name, amount.times(count)));
+        count
+    }
+
     /// Whether `role` keeps its guarantees if it loses `taken`.
     pub(super) fn can_spare(&self, role: &Role, taken: &Resources) -> bool {
         let Some((quota, consumed)) = self.of(role) else { return true };

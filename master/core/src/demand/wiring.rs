@@ -9,7 +9,7 @@ use crate::allocator::NewOffer;
 use crate::arena::{AgentIx, FrameworkIx};
 use crate::demand::holds::RETRY_DELAY;
 use crate::demand::places::Ended;
-use crate::demand::{Cluster, DemandReport, Demands};
+use crate::demand::{Cluster, DemandReport, Demands, UnmetDemand};
 use crate::explain::Explanation;
 use crate::input::ReplyTo;
 use crate::output::{Answer, Effect, Refusal};
@@ -106,6 +106,11 @@ impl Master {
         explanation.demands = demands.explain_demands(&cluster, index);
         explanation.holds = demands.explain_holds(&cluster, index);
         explanation.preemptions = demands.explain_preemptions(&explanation.framework);
+    }
+
+    pub(crate) fn unmet_demand(&mut self, now: Now) -> UnmetDemand {
+        let (demands, cluster) = self.demands_and_cluster(now);
+        demands.unmet(&cluster)
     }
 
     fn demands_and_cluster(&mut self, now: Now) -> (&mut Demands, Cluster<'_>) {

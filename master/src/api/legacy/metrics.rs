@@ -71,6 +71,7 @@ pub(crate) fn numbers(snapshot: &Snapshot, source: &ViewSource) -> Numbers {
     counters_of_core(snapshot, &mut put);
     resources(snapshot, &mut put);
     roles(snapshot, &mut put);
+    unmet_demand(snapshot, &mut put);
     crate::backup::scheduled::put_metrics(&source.objects, snapshot.taken, &mut put);
     numbers
 }
@@ -221,6 +222,14 @@ fn resources(snapshot: &Snapshot, put: &mut impl FnMut(&str, f64)) {
         let taken = used.scalar(name).as_f64() + offered.scalar(name).as_f64();
         put(&format!("allocator/mesos/resources/{name}/total"), total.scalar(name).as_f64());
         put(&format!("allocator/mesos/resources/{name}/offered_or_allocated"), taken);
+    }
+}
+
+fn unmet_demand(snapshot: &Snapshot, put: &mut impl FnMut(&str, f64)) {
+    let unmet = &snapshot.unmet_demand;
+    put("master/unmet_demand/tasks", unmet.tasks as f64);
+    for name in ["cpus", "mem", "disk", "gpus"] {
+        put(&format!("master/unmet_demand/{name}"), unmet.resources.get(&name.into()).as_f64());
     }
 }
 

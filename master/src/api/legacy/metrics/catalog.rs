@@ -38,6 +38,12 @@ pub(super) const METRICS: &[Metric] = &[
     Metric::new("master/tasks_running", Gauge, "Running tasks."),
     Metric::new("master/tasks_killing", Gauge, "Tasks that are being killed."),
     Metric::new("master/tasks_unreachable", Gauge, "Tasks on unreachable agents."),
+    Metric::new("master/messages_usage", Counter, "Messages of agents with samples of usage."),
+    Metric::new("master/unmet_demand/tasks", Gauge, "Waiting tasks that fit on no agent."),
+    Metric::new("master/unmet_demand/cpus", Gauge, "CPUs of tasks that fit on no agent."),
+    Metric::new("master/unmet_demand/mem", Gauge, "MiB of memory of tasks that fit on no agent."),
+    Metric::new("master/unmet_demand/disk", Gauge, "MiB of disk of tasks that fit on no agent."),
+    Metric::new("master/unmet_demand/gpus", Gauge, "GPUs of tasks that fit on no agent."),
     Metric::new("master/event_queue_messages", Gauge, "Inputs that wait for the master's core."),
     Metric::new(
         "master/event_queue_dispatches",
