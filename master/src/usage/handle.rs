@@ -1,0 +1,128 @@
+//! What the parts of this module share during one leadership.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use meros_master_core::Task;
+use meros_master_usage::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
+use meros_proto::ids::AgentId;
+use meros_usage_link::{AppKey, Traffic, task_key};
+use tokio::sync::watch;
+use tonic::service::Routes;
+
+use super::watch::Watchers;
+use super::{sampling, stored};
+use crate::api::Api;
+use crate::config::Config;
+
+/// Samples count for two intervals and this long, which an agent may need for measuring.
+const SAMPLE_GRACE: Duration = Duration::from_secs(6);
+
+pub(super) type Reports = HashMap<AgentId, (Instant, Arc<AgentReport>)>;
+
+pub(crate) struct Usage {
+    pub(crate) interval: Duration,
+    pub(super) began: Instant,
+    pub(super) salt: u64,
+    pub(super) reports: Mutex<Reports>,
+    pub(super) gateways: Mutex<Gateways>,
+    pub(super) watchers: Watchers,
+    /// `None` until the file is read. A survey holds the lock, so only threads that may block take it.
+    pub(super) history: Mutex<Option<History>>,
+    pub(super) file: PathBuf,
+    pub(super) saved: watch::Sender<()>,
+}
+
+impl Usage {
+    pub(crate) fn new(config: &Config) -> Arc<Self> {
+        Arc::new(Self {
+            interval: config.usage_interval,
+            began: Instant::now(),
+            salt: uuid::Uuid::new_v4().as_u64_pair().1,
+            reports: Mutex::default(),
+            gateways: Mutex::new(Gateways::new(config.usage_interval.as_secs_f64())),
+            watchers: Watchers::default(),
+            history: Mutex::default(),
+            file: config.work_dir.join(stored::FILE),
+            saved: watch::Sender::default(),
+        })
+    }
+
+    /// Takes each report of a gateway's stream, also an empty one.
+    #[allow(dead_code, reason = "the gateways' service calls it")]
+    pub(crate) fn report_traffic(&self, gateway: u64, traffic: Vec<Traffic>) {
+        let parse = |it: Traffic| {
+            let latencies = Latencies::new(&it.latencies);
+            Some(meros_master_usage::Traffic {
+                app: app_from(it.key?),
+                requests: Requests { arrivals: it.requests, errors: it.errors, latencies },
+                in_flight: it.in_flight,
+                waiting: it.waiting,
+                canary: it.canary.map(|it| Canary {
+                    revision: it.revision,
+                    requests: it.requests,
+                    errors: it.errors,
+                }),
+            })
+        };
+        let traffic = traffic.into_iter().filter_map(parse).collect();
+        let urgent = lock(&self.gateways).report(self.now(), gateway, traffic);
+        self.watchers.alert(&urgent);
+    }
+
+    /// Notes the end of a gateway's stream.
+    #[allow(dead_code, reason = "the gateways' service calls it")]
+    pub(crate) fn end_gateway(&self, gateway: u64) {
+        lock(&self.gateways).end(gateway);
+    }
+
+    /// The time for [`Gateways`].
+    pub(super) fn now(&self) -> f64 {
+        self.began.elapsed().as_secs_f64()
+    }
+
+    /// Drops the reports that are too old, and returns the others.
+    pub(super) fn recent_reports(&self) -> Reports {
+        let (mut reports, now) = (lock(&self.reports), Instant::now());
+        reports.retain(|_, (at, _)| now - *at < 2 * self.interval + SAMPLE_GRACE);
+        reports.clone()
+    }
+
+    pub(super) fn key_of(&self, task: &Task) -> u64 {
+        task_key(self.salt, task.framework.as_str(), task.id.as_str())
+    }
+
+    /// Blocks.
+    pub(super) fn with_history<T>(&self, work: impl FnOnce(&mut History) -> T) -> T {
+        work(lock(&self.history).get_or_insert_with(|| stored::load(&self.file)))
+    }
+}
+
+/// Adds the services of `meros.usage.v1`.
+pub(crate) fn add_services(routes: Routes, api: &Arc<Api>) -> Routes {
+    routes
+        .add_service(sampling::service(Arc::clone(api)))
+        .add_service(super::watch::service(Arc::clone(api)))
+        .add_service(stored::service(Arc::clone(api)))
+}
+
+pub(super) fn app_from(key: AppKey) -> App {
+    App { namespace: key.namespace, framework: key.framework, name: key.app }
+}
+
+/// After a panic, some numbers may be missing. That is no reason to stop the master.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_history_has_the_buckets_that_gateways_count() {
+        assert_eq!(Latencies::BOUNDS_MS, meros_usage_link::LATENCY_BOUNDS_MS);
+    }
+}

@@ -1,0 +1,80 @@
+//! Starts a survey in each sample interval, and when a watcher names further apps.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use meros_master_core::{Answer, Input, Snapshot};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
+
+use super::events::{self, Event};
+use super::handle::lock;
+use super::stored;
+use super::survey::Survey;
+use crate::api::Api;
+
+/// The pause before a survey for a watcher, in multiples of the last one's time.
+const PAUSE_FACTOR: u32 = 50;
+/// For this long a new leader records nothing while it awaits agents, whose tasks would seem to have ended.
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
+
+/// Never returns.
+pub(crate) async fn run(api: Arc<Api>) {
+    let events = Mutex::default();
+    tokio::join!(
+        events::collect(&api, &events),
+        repeat(&api, &events),
+        stored::keep_saving(&api.usage)
+    );
+}
+
+async fn repeat(api: &Arc<Api>, events: &Mutex<Vec<Event>>) {
+    let usage = &api.usage;
+    let mut ticks = interval_at(Instant::now() + usage.interval, usage.interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut intervals, mut rested) = (0, Instant::now());
+    loop {
+        let requested = async move {
+            sleep_until(rested).await;
+            usage.watchers.survey_wanted.notified().await;
+        };
+        let is_due = tokio::select! {
+            _ = ticks.tick() => true,
+            () = requested => false,
+        };
+        let Ok(Answer::View(snapshot)) = api.ask(false, |reply| Input::View { reply }).await else {
+            continue;
+        };
+        intervals += u64::from(is_due);
+        let recovers =
+            !snapshot.recovered_agents.is_empty() && usage.began.elapsed() < RECOVERY_MAX;
+        let events = (is_due && !recovers).then(|| std::mem::take(&mut *lock(events)));
+        let (api, began) = (Arc::clone(api), Instant::now());
+        // It fails only while the runtime stops.
+        let _ = spawn_blocking(move || survey(&api, &snapshot, events.as_deref(), intervals)).await;
+        rested = Instant::now() + began.elapsed() * PAUSE_FACTOR;
+    }
+}
+
+/// Without `events`, the result is only for watchers. Blocks.
+fn survey(api: &Api, snapshot: &Snapshot, events: Option<&[Event]>, intervals: u64) {
+    let usage = &api.usage;
+    usage.with_history(|history| {
+        let mut survey = Survey::new(api, history);
+        survey.add_tasks(snapshot);
+        survey.add_events(events.unwrap_or_default());
+        let (mut round, tasks) = survey.finish(snapshot);
+        usage.watchers.publish(intervals, snapshot, tasks);
+        if events.is_none() {
+            return;
+        }
+        let traffic = lock(&usage.gateways).take_requests(usage.now());
+        if let Some((secs, requests)) = traffic {
+            round.traffic_secs = Some(secs);
+            for (app, requests) in requests {
+                round.apps.entry(app).or_default().requests = Some(requests);
+            }
+        }
+        history.record(round);
+    });
+}

@@ -1,0 +1,75 @@
+//! The gRPC service `meros.usage.v1.Sampling`, with one stream for each agent.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::stream::{self, BoxStream, StreamExt};
+use meros_master_usage::{AgentReport, Allocation, Sample};
+use meros_runtime::server::Connection;
+use meros_usage_link::sampling_server::{Sampling, SamplingServer};
+use meros_usage_link::{AgentSamples, SamplingSettings, TaskSample};
+use tokio::time::timeout;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::handle::lock;
+use crate::agents::known::authenticate;
+use crate::api::Api;
+use crate::api::authorize::admits_agent;
+use crate::metrics::Counter;
+
+/// Enough for 25,000 tasks.
+const SAMPLES_BYTES_MAX: usize = 1 << 20;
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct SamplingService(Arc<Api>);
+
+pub(super) fn service(api: Arc<Api>) -> SamplingServer<SamplingService> {
+    SamplingServer::new(SamplingService(api)).max_decoding_message_size(SAMPLES_BYTES_MAX)
+}
+
+#[tonic::async_trait]
+impl Sampling for SamplingService {
+    type ReportStream = BoxStream<'static, Result<SamplingSettings, Status>>;
+
+    async fn report(
+        &self,
+        request: Request<Streaming<AgentSamples>>,
+    ) -> Result<Response<Self::ReportStream>, Status> {
+        let (api, (_, mut extensions, mut messages)) = (Arc::clone(&self.0), request.into_parts());
+        let connection: Connection =
+            extensions.remove().ok_or_else(|| Status::internal("unknown connection"))?;
+        if !admits_agent(&api.guard, &connection) {
+            return Err(Status::permission_denied("not permitted to act as an agent"));
+        }
+        let first = timeout(FIRST_MESSAGE_TIMEOUT, messages.message()).await.unwrap_or(Ok(None))?;
+        let agent = authenticate(&api.masters, &connection, &first.unwrap_or_default().agent_id)?;
+        let interval_ms = api.usage.interval.as_millis().try_into().unwrap_or(u32::MAX);
+        let settings = SamplingSettings { interval_ms, salt: api.usage.salt };
+        let deposed = api.connections.closed.clone().cancelled_owned();
+        let reading = async move {
+            while let Some(samples) = messages.message().await? {
+                // It may have been removed since.
+                authenticate(&api.masters, &connection, agent.as_str())?;
+                let report = (Instant::now(), Arc::new(parse(&samples)));
+                lock(&api.usage.reports).insert(agent.clone(), report);
+                api.counters.add(Counter::UsageReports);
+            }
+            Err(Status::cancelled("the agent has ended its stream"))
+        };
+        let answers = stream::iter([Ok(settings)]).chain(stream::once(reading));
+        Ok(Response::new(answers.take_until(deposed).boxed()))
+    }
+}
+
+fn parse(samples: &AgentSamples) -> AgentReport {
+    let task = |it: &TaskSample| Sample::new(it.key, it.cpus, it.memory_mib, it.disk_mib);
+    let executor = |it: &TaskSample| {
+        let own = Allocation { cpus: it.executor_cpus.into(), mem: it.executor_memory_mib.into() };
+        (own != Allocation::default()).then_some((it.key, own))
+    };
+    AgentReport::new(
+        samples.tasks.iter().filter_map(task).collect(),
+        samples.tasks.iter().filter_map(executor).collect(),
+        [samples.host_cpus, samples.host_memory_mib],
+    )
+}

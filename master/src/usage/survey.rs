@@ -1,0 +1,171 @@
+//! Adds up the samples of a snapshot's tasks by app and agent, and for the cluster.
+
+use std::collections::{HashMap, HashSet};
+
+use meros_master_core::{FrameworkSpec, Snapshot, Task};
+use meros_master_usage::{Allocation, App, History, Observation, Owner, Round};
+use meros_proto::ids::AgentId;
+use meros_proto::resources::Resources;
+use meros_proto::task_state::holds_resources;
+use meros_proto::v1::TaskState;
+use meros_services::task::app_of;
+
+use super::events::{Event, instance_of};
+use super::handle::Reports;
+use super::watch::TasksByApp;
+use crate::api::Api;
+use crate::api::legacy::user_of;
+
+/// The apps of a framework in a namespace that can get a history in one interval. Each task may have its own name.
+const NEW_APPS_MAX: usize = 1_000;
+
+pub(super) struct Survey<'a> {
+    api: &'a Api,
+    history: &'a History,
+    reports: Reports,
+    /// By role.
+    namespaces: HashMap<&'a str, &'a str>,
+    /// By namespace and framework.
+    new_apps: HashMap<(&'a str, &'a str), usize>,
+    /// That of the current task. It is reused, to spare allocations.
+    app: App,
+    apps: HashMap<App, Observation>,
+    agents: HashMap<&'a AgentId, Observation>,
+    cluster: Observation,
+    watched: TasksByApp,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) fn new(api: &'a Api, history: &'a History) -> Self {
+        Self {
+            api,
+            history,
+            reports: api.usage.recent_reports(),
+            namespaces: HashMap::new(),
+            new_apps: HashMap::new(),
+            app: App::default(),
+            apps: HashMap::new(),
+            agents: HashMap::new(),
+            cluster: Observation::default(),
+            watched: api.usage.watchers.wanted(),
+        }
+    }
+
+    pub(super) fn add_tasks(&mut self, snapshot: &'a Snapshot) {
+        for framework in &snapshot.frameworks {
+            let mut last_pod = None;
+            for task in framework.tasks.iter().filter(|it| holds_resources(it.state)) {
+                let runs = matches!(task.state, TaskState::TaskRunning | TaskState::TaskKilling);
+                // Tasks are ordered by id, so those of a pod's instance follow each other.
+                let pod = task.executor.as_ref().and_then(|_| instance_of(task));
+                let is_instance = runs && pod.is_none_or(|it| last_pod.replace(it) != Some(it));
+                let report = self.reports.get(&task.agent);
+                let sample = report.map(|it| it.1.task(self.api.usage.key_of(task)).copied());
+                let allocated = allocation(&task.resources);
+                self.update(&framework.spec, task, |sum| {
+                    sum.instances += u32::from(is_instance);
+                    sum.allocated.cpus += allocated.cpus;
+                    sum.allocated.mem += allocated.mem;
+                    match &sample {
+                        _ if !runs => {}
+                        Some(sample) => sum.tasks.add(sample.as_ref()),
+                        None => sum.tasks.add_unreported(),
+                    }
+                });
+                if let Some((tasks, sample)) = self.watched.get_mut(&self.app).zip(sample.flatten())
+                {
+                    tasks.push((task.id.clone(), sample));
+                }
+            }
+        }
+    }
+
+    pub(super) fn add_events(&mut self, events: &'a [Event]) {
+        let mut counted = HashSet::new();
+        for event in events {
+            let (task, revision) = (&*event.task, event.revision());
+            // Each launch of a pod has its own executor.
+            let pod = task.executor.as_ref().filter(|_| instance_of(task).is_some());
+            let launch = (&task.framework, pod.map_or(task.id.as_str(), |it| it.as_str()));
+            let is_restart = event.is_restart() && counted.insert(launch);
+            self.update(&event.framework, task, |sum| {
+                sum.restarts += u32::from(is_restart);
+                sum.revisions.extend(revision);
+            });
+        }
+    }
+
+    pub(super) fn finish(mut self, snapshot: &'a Snapshot) -> (Round, TasksByApp) {
+        let (mut agents, mut allocated) = (Vec::new(), Allocation::default());
+        for agent in &snapshot.agents {
+            let mut sum = self.agents.remove(&agent.id).unwrap_or_default();
+            // With executors, as on the agent's page.
+            sum.allocated = allocation(&agent.used);
+            allocated.cpus += sum.allocated.cpus;
+            allocated.mem += sum.allocated.mem;
+            match self.reports.get(&agent.id) {
+                Some((_, report)) => sum.host = report.host,
+                None => sum.tasks.add_unreported(),
+            }
+            agents.push((agent.id.to_string(), sum));
+        }
+        let round = Round {
+            time: snapshot.taken.as_millis() / 1_000,
+            traffic_secs: None,
+            cluster: Observation { allocated, ..self.cluster },
+            agents,
+            apps: self.apps.into_iter().collect(),
+        };
+        (round, self.watched)
+    }
+
+    /// Changes the sums that a task belongs to, and leaves its app in `self.app`.
+    fn update(
+        &mut self,
+        framework: &'a FrameworkSpec,
+        task: &'a Task,
+        change: impl Fn(&mut Observation),
+    ) {
+        change(&mut self.cluster);
+        change(self.agents.entry(&task.agent).or_default());
+        let (role, objects) = (task.role.as_str(), self.api.objects());
+        let look_up = || objects.read(|it| it.table.namespace_of_role(role));
+        let namespace = *self.namespaces.entry(role).or_insert_with(look_up);
+        self.app.namespace.replace_range(.., namespace);
+        self.app.framework.replace_range(.., &framework.name);
+        self.app.name.replace_range(.., app_of(task.id.as_str()).as_deref().unwrap_or(&task.name));
+        let sum = match self.apps.get_mut(&self.app) {
+            Some(sum) => sum,
+            None => {
+                let new = self.new_apps.entry((namespace, &framework.name)).or_default();
+                match self.history.app(&self.app) {
+                    Some(_) => {}
+                    None if *new < NEW_APPS_MAX => *new += 1,
+                    None => return,
+                }
+                self.apps.entry(self.app.clone()).or_default()
+            }
+        };
+        change(sum);
+        note_owner(&mut sum.owners, framework, task);
+    }
+}
+
+fn note_owner(owners: &mut Vec<Owner>, framework: &FrameworkSpec, task: &Task) {
+    let (id, user) = (task.framework.as_str(), user_of(task).unwrap_or(&framework.user));
+    // One more than the history keeps tells it that there are too many.
+    if owners.len() <= Owner::PER_APP_MAX
+        && !owners.iter().any(|it| it.framework_id == id && it.user == user)
+    {
+        owners.push(Owner {
+            framework_id: id.to_owned(),
+            principal: framework.principal.clone(),
+            framework_user: framework.user.to_string(),
+            user: user.to_owned(),
+        });
+    }
+}
+
+fn allocation(resources: &Resources) -> Allocation {
+    Allocation { cpus: resources.cpus().as_f64(), mem: resources.mem().as_f64() }
+}
