@@ -1,0 +1,109 @@
+//! The part of the history that a request names, for JSON and for charts.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use meros_access::not_authorized;
+use meros_master_usage::{App, Deployment, History, Metric, Range, Series};
+use meros_runtime::clock::Clock;
+use meros_runtime::http::Query;
+use tokio::sync::Semaphore;
+
+use super::rights::Rights;
+use crate::api::request::Request;
+use crate::api::respond::Rejection;
+use crate::api::{Api, METRICS};
+use crate::front::MARATHON;
+
+/// Each reader takes a thread, and may have to wait for a survey.
+pub(super) static READING: Semaphore = Semaphore::const_new(2);
+
+pub(crate) struct Selection {
+    pub(crate) range: Range,
+    /// Seconds since 1970.
+    pub(crate) now: u64,
+    /// Those that the caller may see.
+    pub(crate) deployments: Vec<Deployment>,
+    series: Series,
+}
+
+enum Subject {
+    Cluster,
+    Agent(String),
+    App(App),
+}
+
+impl Selection {
+    /// An app that the caller may not see has no values, like one that doesn't exist.
+    pub(crate) async fn read(api: &Api, request: &Request) -> Result<Self, Rejection> {
+        let range = match request.query.filled("range") {
+            None | Some("1h") => Range::Hour,
+            Some("24h") => Range::Day,
+            Some(_) => return Err(invalid("'range' must be 1h or 24h")),
+        };
+        let subject = subject(api, &request.query)?;
+        if !matches!(subject, Subject::App(_)) && !Self::permits_totals(api, request) {
+            let message = not_authorized("read the usage of agents and the cluster", METRICS.0);
+            return Err(Rejection::new(StatusCode::FORBIDDEN, message));
+        }
+        let (usage, rights) = (Arc::clone(&api.usage), Rights::new(&api.guard, &request.caller));
+        let permit = READING.acquire().await;
+        let reading = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            usage.with_history(|history| Self::of(history, &subject, range, &rights))
+        });
+        reading.await.map_err(|_| busy())
+    }
+
+    /// Whether the caller may see the history of agents and of the cluster, which includes all tasks.
+    pub(crate) fn permits_totals(api: &Api, request: &Request) -> bool {
+        api.guard.permits(&request.caller, METRICS.0, METRICS.1)
+    }
+
+    pub(crate) fn values(&self, metric: Metric) -> Vec<Option<f32>> {
+        self.series.read(metric, self.range, self.now)
+    }
+
+    fn of(history: &History, subject: &Subject, range: Range, rights: &Rights) -> Self {
+        let sees = |app: &App| rights.may_read(app, history.app(app));
+        let series = match subject {
+            Subject::Cluster => Some(history.cluster()),
+            Subject::Agent(id) => history.agent(id),
+            Subject::App(app) => history.app(app).filter(|_| sees(app)),
+        };
+        let series = series.cloned().unwrap_or_default();
+        let now = Clock::start().now().wall.as_millis() / 1_000;
+        let visible =
+            series.deployments(range, now).filter(|it| it.app.as_deref().is_none_or(sees));
+        Self { range, now, deployments: visible.cloned().collect(), series }
+    }
+}
+
+fn subject(api: &Api, query: &Query) -> Result<Subject, Rejection> {
+    let [framework, namespace] = ["framework", "namespace"].map(|name| query.filled(name));
+    let app = match (query.filled("app"), query.filled("agent")) {
+        (Some(_), Some(_)) => return Err(invalid("Give either 'app' or 'agent'")),
+        (None, _) if framework.or(namespace).is_some() => {
+            return Err(invalid("'framework' and 'namespace' need 'app'"));
+        }
+        (None, Some(agent)) => return Ok(Subject::Agent(agent.to_owned())),
+        (None, None) => return Ok(Subject::Cluster),
+        (Some(app), None) => app,
+    };
+    let (framework, path) = (framework.unwrap_or(MARATHON), app.trim_matches('/'));
+    let (name, role) = match framework == MARATHON || app.starts_with('/') {
+        true => (format!("/{path}"), path),
+        false => (app.to_owned(), meros_namespaces::of_name(app)),
+    };
+    let by_name = || api.objects().read(|it| it.table.namespace_of_role(role));
+    let namespace = namespace.unwrap_or_else(by_name).to_owned();
+    Ok(Subject::App(App { namespace, framework: framework.to_owned(), name }))
+}
+
+fn invalid(message: &str) -> Rejection {
+    Rejection::new(StatusCode::BAD_REQUEST, message)
+}
+
+pub(super) fn busy() -> Rejection {
+    Rejection::new(StatusCode::SERVICE_UNAVAILABLE, "The master is busy")
+}

@@ -1,0 +1,125 @@
+//! `GET /usage/history` and `GET /usage/tasks`. Mesos has no equivalent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meros_master_core::{Answer, Input, Snapshot};
+use meros_master_usage::{Deployment, Metric};
+use meros_proto::task_state::holds_resources;
+use serde::Serialize;
+use warp::reply::Response;
+
+use super::handle::Usage;
+use super::query::{READING, Selection, busy};
+use crate::api::legacy::Viewer;
+use crate::api::request::Request;
+use crate::api::respond::Rejection;
+use crate::api::{Api, is_read, json, views};
+
+pub(crate) const PATHS: [&str; 2] = [HISTORY, "/usage/tasks"];
+const HISTORY: &str = "/usage/history";
+
+const SERIES: [(&str, Metric); 13] = [
+    ("cpus", Metric::Cpus),
+    ("cpus_allocated", Metric::CpusAllocated),
+    ("host_cpus", Metric::HostCpus),
+    ("mem", Metric::Mem),
+    ("mem_allocated", Metric::MemAllocated),
+    ("host_mem", Metric::HostMem),
+    ("instances", Metric::Instances),
+    ("restarts", Metric::Restarts),
+    ("requests_per_second", Metric::Requests),
+    ("errors_per_second", Metric::Errors),
+    ("latency_p50_ms", Metric::LatencyP50),
+    ("latency_p95_ms", Metric::LatencyP95),
+    ("latency_p99_ms", Metric::LatencyP99),
+];
+
+#[derive(Serialize)]
+struct HistoryView<'a> {
+    start: u64,
+    step_secs: u64,
+    series: BTreeMap<&'static str, Vec<Option<f32>>>,
+    deployments: Vec<DeploymentView<'a>>,
+}
+
+#[derive(Serialize)]
+struct DeploymentView<'a> {
+    time: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    app: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+struct TaskView<'a> {
+    id: &'a str,
+    framework_id: &'a str,
+    /// A command task has its own id here.
+    executor_id: &'a str,
+    agent_id: &'a str,
+    cpus: Option<f32>,
+    cpus_allocated: f32,
+    mem: f32,
+    mem_allocated: f32,
+    disk: f32,
+}
+
+pub(crate) async fn answer(api: Arc<Api>, path: &str, request: Request) -> Response {
+    let answer = match path {
+        _ if !is_read(&request.method) => Err(Rejection::method("GET", &request.method)),
+        HISTORY => Selection::read(&api, &request).await.map(|it| json(&request, history(&it))),
+        _ => list_tasks(api, request).await,
+    };
+    answer.unwrap_or_else(Rejection::into_response)
+}
+
+fn history(selection: &Selection) -> Vec<u8> {
+    let deployments = selection.deployments.iter().map(|Deployment { time, app }| DeploymentView {
+        time: *time,
+        app: app.as_ref().map(|it| &*it.name),
+    });
+    let view = HistoryView {
+        start: selection.range.start(selection.now),
+        step_secs: selection.range.step_secs(),
+        series: SERIES.map(|(name, metric)| (name, selection.values(metric))).into(),
+        deployments: deployments.collect(),
+    };
+    serde_json::to_vec(&view).expect("its keys are strings")
+}
+
+async fn list_tasks(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
+    let permit = READING.acquire().await;
+    let Answer::View(snapshot) = api.ask(false, |reply| Input::View { reply }).await? else {
+        return Err(busy());
+    };
+    let rendering = views::run_at_low_priority(move || {
+        let _permit = permit;
+        json(&request, tasks(&api.usage, &snapshot, &Viewer::new(&request.caller, &api.guard)))
+    });
+    rendering.await.ok_or_else(busy)
+}
+
+fn tasks(usage: &Usage, snapshot: &Snapshot, viewer: &Viewer<'_>) -> Vec<u8> {
+    let (reports, mut views) = (usage.recent_reports(), Vec::new());
+    for framework in snapshot.frameworks.iter().filter(|it| viewer.sees_framework(&it.id, &it.spec))
+    {
+        let live = framework.tasks.iter().filter(|it| holds_resources(it.state));
+        let visible = live.filter(|it| viewer.sees_task(&framework.spec, it));
+        views.extend(visible.filter_map(|task| {
+            let ((_, report), key) = (reports.get(&task.agent)?, usage.key_of(task));
+            let (sample, executor) = (report.task(key)?, report.executor(key));
+            Some(TaskView {
+                id: task.id.as_str(),
+                framework_id: task.framework.as_str(),
+                executor_id: task.executor.as_ref().map_or(task.id.as_str(), |it| it.as_str()),
+                agent_id: task.agent.as_str(),
+                cpus: sample.cpus,
+                cpus_allocated: (task.resources.cpus().as_f64() + executor.cpus) as f32,
+                mem: sample.mem,
+                mem_allocated: (task.resources.mem().as_f64() + executor.mem) as f32,
+                disk: sample.disk,
+            })
+        }));
+    }
+    serde_json::to_vec(&BTreeMap::from([("tasks", views)])).expect("its keys are strings")
+}
