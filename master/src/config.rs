@@ -65,6 +65,8 @@ pub struct Config {
     pub cluster: Option<String>,
     /// The minimum time between offers of the same unused resources to a framework.
     pub allocation_interval: Duration,
+    /// The interval between samples of what tasks use.
+    pub usage_interval: Duration,
     /// The interval between pings of an agent.
     pub agent_ping_timeout: Duration,
     /// The number of consecutive missed pings after which an agent is unreachable.
@@ -192,6 +194,7 @@ impl TryFrom<Flags> for Config {
             network_pool: flags.network_pool,
             cluster: flags.cluster,
             allocation_interval: flags.allocation_interval,
+            usage_interval: flags.usage_interval,
             agent_ping_timeout: flags.agent_ping_timeout,
             max_agent_ping_timeouts: flags.max_agent_ping_timeouts,
             agent_reregister_timeout: flags.agent_reregister_timeout,
@@ -242,6 +245,7 @@ fn texts(flags: &Flags) -> BTreeMap<String, String> {
         ("work_dir", Some(flags.work_dir.display().to_string())),
         ("cluster", flags.cluster.clone()),
         ("allocation_interval", Some(secs(flags.allocation_interval))),
+        ("usage_interval", Some(secs(flags.usage_interval))),
         ("agent_ping_timeout", Some(secs(flags.agent_ping_timeout))),
         ("max_agent_ping_timeouts", Some(flags.max_agent_ping_timeouts.to_string())),
         ("agent_reregister_timeout", Some(secs(flags.agent_reregister_timeout))),

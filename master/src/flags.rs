@@ -122,6 +122,12 @@ pub struct Flags {
           value_parser = duration)]
     pub allocation_interval: Duration,
 
+    /// How often agents report what their tasks use. With shorter intervals autoscaling reacts sooner.
+    /// Above a minute, charts have gaps.
+    #[arg(long, env = "MEROS_USAGE_INTERVAL", value_name = "TIME", default_value = "15secs",
+          value_parser = usage_interval)]
+    pub usage_interval: Duration,
+
     /// Interval of the pings to each agent. Multiplied by --max-agent-ping-timeouts, it is the time
     /// until a silent agent is unreachable.
     #[arg(long, env = "MEROS_AGENT_PING_TIMEOUT", value_name = "TIME", default_value = "15secs",
@@ -311,6 +317,7 @@ impl Default for Flags {
             network_pool: None,
             cluster: None,
             allocation_interval: Duration::from_secs(1),
+            usage_interval: Duration::from_secs(15),
             agent_ping_timeout: Duration::from_secs(15),
             max_agent_ping_timeouts: 5,
             agent_reregister_timeout: Duration::from_mins(10),
@@ -348,6 +355,12 @@ fn duration(text: &str) -> Result<Duration, String> {
         Ok(span) => Ok(span),
         Err(error) => Err(error.to_string()),
     }
+}
+
+fn usage_interval(text: &str) -> Result<Duration, String> {
+    let allowed = Duration::from_millis(100)..=Duration::from_hours(24);
+    let span = Some(duration(text)?).filter(|span| allowed.contains(span));
+    span.ok_or_else(|| "must be between 100ms and 1days".to_owned())
 }
 
 /// Parses a number between 0 and 1.

@@ -39,6 +39,7 @@ use crate::secrets::Secrets;
 use crate::server::{AgentHandler, Handlers};
 use crate::services::{Feed, Hub, Reports};
 use crate::store::StoreHandle;
+use crate::usage::{self, Usage};
 use crate::whitelist::Whitelist;
 use crate::{trust, volumes};
 
@@ -50,6 +51,7 @@ pub(crate) struct Leadership {
     runner: Runner<Input>,
     connections: Arc<Connections>,
     rendering: JoinHandle<()>,
+    usage: Arc<Usage>,
     tasks: TaskTracker,
     stopping: CancellationToken,
 }
@@ -106,6 +108,7 @@ impl Leadership {
             state_bytes: AtomicUsize::new(0),
         })?;
         let tasks = TaskTracker::new();
+        let usage = Usage::new(config);
         let (readiness, reports) = Reports::new(endpoints.clone());
         let feed = Feed {
             hub: endpoints.clone(),
@@ -135,6 +138,7 @@ impl Leadership {
             networks,
             namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
             secrets,
+            usage: Arc::clone(&usage),
             backup_turns: Turns::default(),
             tasks: tasks.clone(),
         });
@@ -149,6 +153,7 @@ impl Leadership {
         tasks.spawn(stopping.clone().run_until_cancelled_owned(tending_volumes));
         let backing_up = scheduled::start_runs(Arc::clone(&api));
         tasks.spawn(stopping.clone().run_until_cancelled_owned(backing_up));
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(usage::run(Arc::clone(&api))));
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
             // Before the first agent can register. Fails only if the core has ended, which `ended`
@@ -180,9 +185,10 @@ impl Leadership {
             }
         }
         info!(id = %identity.id, term, "this master leads");
-        let routes = Routes::new(links).add_service(members).add_service(volumes).prepare();
+        let routes = Routes::new(links).add_service(members).add_service(volumes);
+        let routes = usage::add_services(routes, &api).prepare();
         let handlers = Handlers { http: api::filter(api), agents: AgentHandler::Local(routes) };
-        Ok((Self { term, runner, connections, rendering, tasks, stopping }, handlers))
+        Ok((Self { term, runner, connections, rendering, usage, tasks, stopping }, handlers))
     }
 
     /// Whether this leadership is for the term in `status`.
@@ -211,6 +217,7 @@ impl Leadership {
         self.connections.close_all();
         self.stopping.cancel();
         self.tasks.close();
+        self.usage.save().await;
         (ended, self.rendering)
     }
 

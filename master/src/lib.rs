@@ -44,6 +44,7 @@ mod plugins;
 mod secrets;
 mod sso;
 mod store;
+mod usage;
 mod volumes;
 
 mod metrics;

@@ -38,6 +38,8 @@ counters! {
     Lendings = "master/messages_update_slave",
     /// Agents' answers to requests to fetch ahead.
     Fetches = "master/messages_fetched",
+    /// Agents' messages with samples of usage.
+    UsageReports = "master/messages_usage",
     Pongs = "master/messages_pong",
     Unregistrations = "master/messages_unregister_slave",
     ExecutorsExited = "master/messages_exited_executor",

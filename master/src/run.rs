@@ -216,8 +216,9 @@ async fn run_role(
     let (endpoints, hub) = Hub::new();
     let table = services::service(endpoints.clone(), guard.clone(), identities.clone());
     let relay = services::follow_leader(endpoints.clone(), node.status(), identities.clone());
+    let copies = crate::usage::follow_leader(work_dir.path(), &node);
     let serving_endpoints =
-        AbortOnDropHandle::new(tokio::spawn(async { tokio::join!(hub, relay) }));
+        AbortOnDropHandle::new(tokio::spawn(async { tokio::join!(hub, relay, copies) }));
     let admission = Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints);
     let mut role = Role {
         config,

@@ -34,6 +34,7 @@ use crate::log::raft::{MasterAddress, Node, Registry};
 use crate::sso::{self, SignOn};
 use crate::standby::LeaderAddress;
 use crate::trust::Revocations;
+use crate::usage::SAMPLING;
 use crate::{objects, plugins, succession};
 
 /// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,
@@ -230,7 +231,7 @@ const JOIN_REQUIRED: &str = "the agents of this cluster have certificates: start
 
 fn is_agent_without_certificate(request: &Request<Incoming>) -> bool {
     let connection = request.extensions().get::<Connection>();
-    [AGENTS, NETWORKS, VOLUMES].iter().any(|it| request.uri().path().starts_with(it))
+    [AGENTS, NETWORKS, VOLUMES, SAMPLING].iter().any(|it| request.uri().path().starts_with(it))
         && !connection.and_then(|it| it.party).is_some_and(Party::may_act_as_agent)
 }
 

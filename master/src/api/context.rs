@@ -23,6 +23,7 @@ use crate::networks::Networks;
 use crate::secrets::Secrets;
 use crate::services::{Hub, Reports};
 use crate::store::StoreHandle;
+use crate::usage::Usage;
 
 pub(crate) struct Api {
     pub(crate) identity: Arc<Identity>,
@@ -37,6 +38,7 @@ pub(crate) struct Api {
     /// This master's node in the registry's Raft group.
     pub(crate) masters: Node<Registry>,
     pub(crate) store: StoreHandle,
+    pub(crate) usage: Arc<Usage>,
     /// Calls agents and frameworks.
     pub(crate) roles: RoleClient,
     pub(crate) directory: Directory,
@@ -168,6 +170,7 @@ pub(crate) mod tests {
             counters,
             views,
             pattern_limits,
+            usage: Usage::new(&config),
             backup_turns: Turns::default(),
             roles: RoleClient::new(masters.identities()),
             masters,

@@ -28,6 +28,7 @@ use crate::api::{
 use crate::backup::scheduled;
 use crate::front::{self, Target};
 use crate::metrics::Counter;
+use crate::usage::routes as usage;
 
 pub(crate) fn filter(api: Arc<Api>) -> BoxedFilter<(Response,)> {
     request::any().then(move |request| answer(Arc::clone(&api), request)).boxed()
@@ -76,6 +77,7 @@ async fn answer(api: Arc<Api>, request: Request) -> Response {
         | "/masters/renew-ca"
         | "/masters/recovery-key"
         | "/masters/backup") => masters::answer(&api, path, request).await,
+        path if usage::PATHS.contains(&path) => usage::answer(api, path, request).await,
         "/logging/toggle" => logging::toggle(&api.guard, &request),
         "/weights" if !is_read(&request.method) => weights::update(&api, request).await,
         path @ ("/maintenance/schedule"
@@ -158,6 +160,7 @@ pub fn has_endpoint(path: &str) -> bool {
         || ["/auth/can-i", "/auth/whoami", "/networks", "/networks/why"].contains(&path)
         || scheduled::PATHS.contains(&path)
         || path.starts_with("/quota/")
+        || usage::PATHS.contains(&path)
         || path.strip_prefix("/masters/").is_some_and(|order| {
             ["backup", "promote", "recovery-key", "remove", "renew-ca", "tokens", "transfer"]
                 .contains(&order)

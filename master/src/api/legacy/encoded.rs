@@ -63,12 +63,12 @@ impl<'a> Iterator for Fields<'a> {
 }
 
 /// The last length-delimited field with this number, as protobuf requires for non-repeated fields.
-pub(super) fn bytes(message: &[u8], number: u32) -> Option<&[u8]> {
+pub(crate) fn bytes(message: &[u8], number: u32) -> Option<&[u8]> {
     all_bytes(message, number).last()
 }
 
 /// All length-delimited fields with this number.
-pub(super) fn all_bytes(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> + Clone {
+pub(crate) fn all_bytes(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> + Clone {
     Fields::of(message).filter_map(move |(one, value)| match value {
         Value::Bytes(bytes) if one == number => Some(bytes),
         _ => None,

@@ -6,7 +6,7 @@
 
 pub(crate) mod version;
 
-mod encoded;
+pub(crate) mod encoded;
 mod resources;
 mod sequence;
 
@@ -27,5 +27,6 @@ mod speed;
 mod view;
 mod viewer;
 
+pub(crate) use tasks::user_of;
 pub(crate) use view::{View, flags, render, system_stats};
 pub(crate) use viewer::Viewer;

@@ -113,7 +113,7 @@ impl Serialize for TaskObject<'_> {
 }
 
 /// The user that the task's command names. `None`: the framework's user.
-pub(super) fn user_of(task: &Task) -> Option<&str> {
+pub(crate) fn user_of(task: &Task) -> Option<&str> {
     TaskFields::of(&task.raw).command.and_then(user_in_command)
 }
 
