@@ -1,6 +1,6 @@
-//! `meros top`: what tasks use, measured by their agents.
+//! `meros top`: what tasks use, by the leader's samples. Tasks without a sample are measured at their agents.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents};
 use crate::cluster::target::Target;
-use crate::cluster::tasks::{Tasks, short_name};
+use crate::cluster::tasks::{Task, Tasks, short_name};
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
@@ -47,6 +47,25 @@ struct Usage {
     disk: f64,
 }
 
+/// `/usage/tasks`.
+#[derive(Default, Deserialize)]
+struct LeaderSamples {
+    tasks: Vec<TaskSample>,
+}
+
+#[derive(Deserialize)]
+struct TaskSample {
+    framework_id: String,
+    executor_id: String,
+    agent_id: String,
+    cpus: Option<f64>,
+    cpus_allocated: f64,
+    mem: f64,
+    mem_allocated: f64,
+    disk: f64,
+}
+
+/// Of `/monitor/statistics`.
 #[derive(Deserialize)]
 struct Sample {
     framework_id: String,
@@ -54,43 +73,82 @@ struct Sample {
     statistics: serde_json::Value,
 }
 
-/// Ids of tasks, by those of their framework and executor.
-type Wanted<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
+/// Tasks of an agent, by the ids of their framework and executor.
+type Wanted<'a> = BTreeMap<(&'a str, &'a str), &'a Task>;
 
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.listing.cluster.master);
     let (mut tasks, agents) = (Tasks::of(&master).await?.tasks, Agents::of(&master).await?.slaves);
     let is_meant = Target::filter(&tasks, &flags.filter);
     tasks.retain(|task| !task.has_ended() && is_meant(&task.id));
-    let wanted: Wanted<'_> =
-        tasks.iter().map(|it| ((&*it.framework_id, it.executor()), &*it.id)).collect();
-    let busy: BTreeSet<&String> = tasks.iter().map(|task| &task.slave_id).collect();
-    let measuring =
-        stream::iter(agents.iter().filter(|agent| busy.contains(&agent.id))).map(async |agent| {
-            let measured = tokio::time::timeout(AGENT_TIMEOUT, measure(agent, &wanted)).await;
-            let measured = measured
-                .map_err(|_| Failure::new(format!("{} did not answer", agent.address())))??;
-            Ok(if flags.agents { vec![sum(agent, &measured)] } else { measured })
+    let mut wanted = BTreeMap::<&str, Wanted<'_>>::new();
+    for task in &tasks {
+        wanted
+            .entry(&task.slave_id)
+            .or_default()
+            .insert((&task.framework_id, task.executor()), task);
+    }
+    // Masters before 0.3.0 have none.
+    let all: LeaderSamples = master.get("/usage/tasks").await.unwrap_or_default();
+    let mut samples = BTreeMap::<_, Vec<&TaskSample>>::new();
+    for it in &all.tasks {
+        samples.entry((&*it.agent_id, &*it.framework_id, &*it.executor_id)).or_default().push(it);
+    }
+    let busy = agents.iter().filter_map(|agent| Some((agent, wanted.remove(&*agent.id)?)));
+    let measuring = stream::iter(busy).map(async |(agent, mut wanted)| {
+        let mut rows = Vec::new();
+        wanted.retain(|&(framework, executor), task| {
+            let own = samples.get(&(&*agent.id, framework, executor));
+            let Some(row) = own.and_then(|own| of_samples(agent, task, own)) else { return true };
+            rows.push(row);
+            false
         });
-    let results: Vec<Result<_, Failure>> =
+        if wanted.is_empty() {
+            return (agent, rows, None);
+        }
+        let measured = tokio::time::timeout(AGENT_TIMEOUT, measure(agent, &wanted)).await;
+        let silent = |_| Err(Failure::new(format!("{} did not answer", agent.address())));
+        let failure = measured.unwrap_or_else(silent).map(|more| rows.extend(more)).err();
+        (agent, rows, failure)
+    });
+    let results: Vec<_> =
         print::with_progress("measuring", measuring.buffer_unordered(AGENTS_AT_ONCE).collect())
             .await;
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
-    for result in results {
-        match result {
-            Ok(measured) => rows.extend(measured),
-            Err(failure) => failures.push(failure),
+    for (agent, own, failure) in results {
+        if !flags.agents {
+            rows.extend(own);
+        } else if failure.is_none() || !own.is_empty() {
+            rows.push(sum(agent, &own));
         }
+        failures.extend(failure);
     }
     match failures.pop() {
         Some(failure) if rows.is_empty() => return Err(failure),
-        Some(failure) => errln!("warning: {} agents are left out: {failure}", failures.len() + 1),
+        Some(failure) => {
+            errln!("warning: tasks of {} agents are left out: {failure}", failures.len() + 1);
+        }
         None => {}
     }
     let key = |it: &Usage| if flags.sort == "mem" { it.mem } else { it.cpus };
     rows.sort_by(|a, b| key(b).total_cmp(&key(a)).then_with(|| a.id.cmp(&b.id)));
     print(&flags, rows);
     Ok(())
+}
+
+/// The row of a task's executor. `None` until all its tasks have been sampled twice.
+fn of_samples(agent: &Agent, task: &Task, samples: &[&TaskSample]) -> Option<Usage> {
+    let total = |number: fn(&TaskSample) -> f64| samples.iter().copied().map(number).sum::<f64>();
+    Some(Usage {
+        id: task.id.clone(),
+        host: agent.hostname.clone(),
+        cpus: samples.iter().map(|it| it.cpus).sum::<Option<f64>>()?,
+        // Resources have three decimals.
+        cpus_allocated: (total(|it| it.cpus_allocated) * 1e3).round() / 1e3,
+        mem: total(|it| it.mem),
+        mem_allocated: total(|it| it.mem_allocated),
+        disk: total(|it| it.disk),
+    })
 }
 
 async fn measure(agent: &Agent, wanted: &Wanted<'_>) -> Result<Vec<Usage>, Failure> {
@@ -100,11 +158,11 @@ async fn measure(agent: &Agent, wanted: &Wanted<'_>) -> Result<Vec<Usage>, Failu
     let after: Vec<Sample> = api.get("/monitor/statistics").await?;
     let before: BTreeMap<_, _> = before.iter().map(|it| (it.key(), it)).collect();
     let usage = |now: &Sample| {
-        let (id, before) = (wanted.get(&now.key())?, before.get(&now.key())?);
+        let (task, before) = (wanted.get(&now.key())?, before.get(&now.key())?);
         let increase = |name| now.number(name) - before.number(name);
         let mebibytes = |name| now.number(name) / f64::from(1 << 20);
         Some(Usage {
-            id: (*id).to_owned(),
+            id: task.id.clone(),
             host: agent.hostname.clone(),
             cpus: ((increase("cpus_user_time_secs") + increase("cpus_system_time_secs"))
                 / increase("timestamp"))
