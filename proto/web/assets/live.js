@@ -1,6 +1,7 @@
 // Keeps the page current: when the role reports a change, fetches it again and applies the difference.
 
 import { PROOF, byId, lines, request, sleep } from "./api.js";
+import "./charts.js";
 
 /** The pause after an update, in multiples of its time on the server: 1 % of a core. */
 const PAUSE_FACTOR = 100;

@@ -12,6 +12,8 @@ pub fn asset(name: &str) -> Option<Response<Bytes>> {
         "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),
         "api.js" => (SCRIPT, include_str!("../assets/api.js")),
         "buttons.js" => (SCRIPT, include_str!("../assets/buttons.js")),
+        "charts.css" => ("text/css; charset=utf-8", include_str!("../assets/charts.css")),
+        "charts.js" => (SCRIPT, include_str!("../assets/charts.js")),
         "editor.js" => (SCRIPT, include_str!("../assets/editor.js")),
         "live.js" => (SCRIPT, include_str!("../assets/live.js")),
         "session.js" => (SCRIPT, include_str!("../assets/session.js")),

@@ -16,6 +16,7 @@ mod menu;
 mod page;
 
 mod button;
+pub mod chart;
 pub mod diff;
 mod editor;
 pub mod front;

@@ -5,7 +5,7 @@ use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::{Condition, Instance};
 use meros_plugin_api::authz::Action;
 use meros_service::pages::id_at_master;
-use meros_web::{Button, Field, Link, Page, cells, facts, show};
+use meros_web::{Button, Field, Link, Page, cells, chart, facts, show};
 use serde_json::json;
 
 use super::context::{Context, app_link, groups_above, kind, task_name};
@@ -46,6 +46,7 @@ pub(super) fn show(cx: &Context) -> Option<Page> {
         })
         .with(waiting::by_agent(cx, &app.id))
         .with(show::list(at_master.as_ref().map(|framework| addresses(cx, app, framework))))
+        .with(html! { @if at_master.is_some() { (chart::place(&[("app", app.id.as_str())])) } })
         .with(instances(cx, app))
         .with(show::list(at_master.as_ref().map(|framework| output(cx, app, framework, &status))))
         .script("task.js")

@@ -10,7 +10,7 @@ use meros_web::{Button, Page, cells, facts, show};
 use serde_json::json;
 
 use super::context::{Context, framework_link, operator_call, short_id, size};
-use super::{ports, tasks};
+use super::{charts, ports, tasks};
 use crate::api::drains;
 
 const STATES: &[&str] = &[
@@ -137,6 +137,7 @@ pub(super) fn show(cx: &Context) -> Page {
         .with(ports::of_agent(cx, id))
         .with(show::list(registered.map(|agent| summary(cx, agent))))
         .with(show::list(registered.and_then(|agent| drain_waits(cx, agent))))
+        .with(charts::place(cx, &[("agent", id.as_str())]))
         .with(tasks::rows(
             cx,
             tasks::table(cx),

@@ -9,7 +9,7 @@ use meros_proto::v1::TaskState;
 use meros_web::{Link, Page, cells, show};
 
 use super::context::Context;
-use super::{agents, attention, frameworks, live, ports, tasks};
+use super::{agents, attention, charts, frameworks, live, ports, tasks};
 
 const FAILURES_SHOWN: usize = 5;
 
@@ -35,6 +35,7 @@ pub(super) fn show(cx: &Context) -> Page {
         .with(attention::list(cx))
         .with(ports::of_cluster(cx))
         .with(html! { div.cards { @for card in cards { (card) } } })
+        .with(html! { @if !states.is_empty() { (charts::place(cx, &[])) } })
         .with(frameworks::rows(cx, frameworks::table(cx), current.collect()))
         .with(failures(cx))
 }
