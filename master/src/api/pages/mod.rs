@@ -8,6 +8,7 @@ mod remote;
 
 mod agents;
 mod attention;
+mod charts;
 mod events;
 mod frameworks;
 mod maintenance;
@@ -59,6 +60,7 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
     let page: fn(&Context) -> Page = match request.path.trim_end_matches('/') {
         // Authentication has made the browser ask for the credential, which it sends from now on.
         "/sign-in" => return Ok(meros_web::redirect("/").map(Into::into)),
+        "/ui/charts" => return charts::answer(&api, &request).await,
         Changes::PATH => return live::changes(&api, &request),
         "/ui/task/output" => return sandbox::output(Context::read(api, request).await?).await,
         "/ui/task/usage" => return sandbox::usage(Context::read(api, request).await?).await,
