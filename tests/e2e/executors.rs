@@ -38,7 +38,7 @@ async fn operate(scheduler: &Scheduler, offer: &Value, operation: Value) {
 }
 
 /// Launches tasks with a custom executor whose process does nothing.
-async fn launch(scheduler: &Scheduler, offer: &Value, ids: &[&str]) {
+pub(crate) async fn launch(scheduler: &Scheduler, offer: &Value, ids: &[&str]) {
     let mut custom = executor("CUSTOM");
     custom["command"] = json!({"value": "env > environment; exec sleep 1000"});
     let tasks = ids.iter().map(|id| {

@@ -48,6 +48,7 @@ mod replace;
 mod restart;
 mod unreachable;
 mod upgrades;
+mod usage;
 mod versions;
 
 mod any_name;

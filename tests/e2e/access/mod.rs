@@ -21,7 +21,7 @@ use crate::process::{Ended, Process};
 const LOOPBACK: [&str; 6] = ["--ip", "127.0.0.1", "--port", "0", "--hostname", "127.0.0.1"];
 
 /// Starts a role with `--access cluster`. Its work directory and audit log have `name`.
-async fn start(home: &Home, verb: &str, name: &str, more: &str) -> Role {
+pub(crate) async fn start(home: &Home, verb: &str, name: &str, more: &str) -> Role {
     let directory = home.join(name);
     let line = format!(
         "{verb} --access cluster --work-dir {directory} --audit-log {directory}.audit {more}"
@@ -38,7 +38,7 @@ async fn run(home: &Home, master: &Role, token: Option<&str>, line: &str) -> End
 }
 
 /// The output of a command of the cluster's admin.
-async fn admin(home: &Home, master: &Role, line: &str) -> String {
+pub(crate) async fn admin(home: &Home, master: &Role, line: &str) -> String {
     let ended = run(home, master, None, line).await;
     assert_eq!(ended.code, Some(0), "{line}: {}", ended.stderr);
     ended.stdout.trim().to_owned()
@@ -71,7 +71,12 @@ async fn open(api: &Api, authorization: &str, request: &str, body: &str) -> Stre
     api.http.stream(method, &url, &headers, body.to_owned()).await.expect("an answer")
 }
 
-async fn send(api: &Api, authorization: &str, request: &str, body: &str) -> (u16, String) {
+pub(crate) async fn send(
+    api: &Api,
+    authorization: &str,
+    request: &str,
+    body: &str,
+) -> (u16, String) {
     let answer = open(api, authorization, request, body).await;
     (answer.status.as_u16(), answer.whole(usize::MAX).await.expect("a body").text())
 }
