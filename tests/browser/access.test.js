@@ -60,7 +60,7 @@ test("controls follow permissions", async () => {
   await sees(page, "Signed in as guest");
   assert.deepEqual(await page.locator("button, .button").allInnerTexts(), ["Versions"]);
   await follow(page, "127.0.0.1");
-  assert.deepEqual(await page.locator("button").allInnerTexts(), ["Deactivate"]);
+  assert.deepEqual(await page.locator("button:not([data-range])").allInnerTexts(), ["Deactivate"]);
 });
 
 test("output needs access to the sandbox, and the agent gets the credential", async () => {
