@@ -27,6 +27,7 @@ mod slurm;
 mod spawn;
 mod spawn_images;
 mod state;
+mod usage;
 mod volumes;
 
 mod binary;
@@ -98,6 +99,8 @@ enum Bench {
     State(state::Flags),
     /// Memory of the master, an agent and the launcher
     Memory(memory::Flags),
+    /// What the samples of many tasks cost the leading master
+    Usage(usage::Flags),
     /// Time from the death of the leading master to the next offer, and until all agents are back
     Failover(failover::Flags),
     /// Time and rate of durable changes, compared with the disk and etcd
@@ -128,6 +131,7 @@ impl Bench {
             Self::Preempt(_) => "preempt",
             Self::State(_) => "state",
             Self::Memory(_) => "memory",
+            Self::Usage(_) => "usage",
             Self::Failover(_) => "failover",
             Self::Registry(_) => "registry",
             Self::Rude(_) => "rude",
@@ -174,6 +178,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Preempt(flags) => preempt::run(&flags, &place, &mut report).await?,
         Bench::State(flags) => state::run(&flags, &place, &mut report).await?,
         Bench::Memory(flags) => memory::run(&flags, &place, &mut report).await?,
+        Bench::Usage(flags) => usage::run(&flags, &place, &mut report).await?,
         Bench::Failover(flags) => failover::run(&flags, &place, &mut report).await?,
         Bench::Registry(flags) => registry::run(&flags, &place, &mut report).await?,
         Bench::Services(flags) => services::run(&flags, &place, &mut report).await?,
