@@ -565,6 +565,67 @@ paths:
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Plugins'}}}}
         default: {$ref: '#/components/responses/Error'}
+  /usage/history:
+    get:
+      operationId: getUsageHistory
+      summary: What the cluster, an agent or an app has used
+      parameters:
+        - {name: range, in: query, schema: {type: string, enum: [1h, 24h], default: 1h}}
+        - {name: agent, in: query, schema: {type: string}, description: An agent's id}
+        - {name: app, in: query, schema: {type: string}, description: "The id of an app or pod, or the name of another framework's tasks"}
+        - {name: framework, in: query, schema: {type: string, default: marathon}, description: The name of the app's framework}
+        - {name: namespace, in: query, schema: {type: string}, description: By default the one that the app's name begins with}
+      responses:
+        '200':
+          description: OK. An unknown agent or app has only gaps, and so has an app that the caller may not view
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [start, step_secs, series, deployments]
+                properties:
+                  start: {type: integer, description: "When the first step begins, in seconds since 1970"}
+                  step_secs: {type: integer}
+                  series:
+                    type: object
+                    description: By the names in usage.md, with a value for each step. Null is a gap
+                    additionalProperties: {type: array, items: {type: [number, 'null']}}
+                  deployments:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        time: {type: integer}
+                        app: {type: string, description: Only in the cluster's history}
+        default: {$ref: '#/components/responses/Error'}
+  /usage/tasks:
+    get:
+      operationId: listTaskUsage
+      summary: The latest samples of the tasks that the caller may view
+      responses:
+        '200':
+          description: OK. Memory and disk are in MiB. An executor's own allocation and its sandbox count for one of its tasks
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [tasks]
+                properties:
+                  tasks:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        id: {type: string}
+                        framework_id: {type: string}
+                        executor_id: {type: string}
+                        agent_id: {type: string}
+                        cpus: {type: [number, 'null'], description: Null until the task has been measured twice}
+                        cpus_allocated: {type: number}
+                        mem: {type: number}
+                        mem_allocated: {type: number}
+                        disk: {type: number}
+        default: {$ref: '#/components/responses/Error'}
   /metrics:
     get:
       operationId: getMetrics
