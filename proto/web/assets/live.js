@@ -130,6 +130,14 @@ async function listen() {
   }
 }
 
+/** Scrolls each graph to its marked node. */
+function centreGraphs() {
+  for (const graph of document.querySelectorAll(".graph")) {
+    const [view, node] = [graph.getBoundingClientRect(), graph.querySelector("[aria-current]")?.getBoundingClientRect()];
+    if (node) graph.scrollBy(node.x - view.x + (node.width - view.width) / 2, node.y - view.y - view.height / 2);
+  }
+}
+
 let typing = 0;
 document.addEventListener("input", ({ target }) => {
   const form = target instanceof Element && target.closest("#search");
@@ -138,7 +146,7 @@ document.addEventListener("input", ({ target }) => {
   clearTimeout(typing);
   typing = window.setTimeout(() => {
     history.replaceState(null, "", `?${new URLSearchParams(filled)}`);
-    refresh();
+    refresh().then(centreGraphs);
   }, 200);
 });
 
@@ -154,10 +162,11 @@ document.getElementById("sign-out")?.addEventListener("click", async () => {
 // Another tab has signed out.
 window.addEventListener("storage", ({ key, newValue }) => key === PROOF && !newValue && reload());
 
+centreGraphs();
 showTimes(document);
 setInterval(() => showTimes(document), 5_000);
 // An editor is never replaced, not even when its app is deleted.
-if (!document.getElementById("editor")) {
+if (!document.getElementById("editor") && document.body.dataset.changes) {
   document.addEventListener("visibilitychange", listen);
   listen();
 }

@@ -19,6 +19,7 @@ mod button;
 pub mod diff;
 mod editor;
 pub mod front;
+pub mod graph;
 mod link;
 pub mod show;
 mod table;

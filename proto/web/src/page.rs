@@ -30,7 +30,7 @@ pub struct Page {
     buttons: Vec<Markup>,
     parts: Vec<Markup>,
     script: Option<&'static str>,
-    /// Another stream of changes than its site's.
+    /// Another stream of changes than its site's. Empty for none.
     changes: Option<&'static str>,
 }
 
@@ -45,8 +45,12 @@ impl Page {
     }
 
     pub fn error(status: StatusCode, message: impl Display) -> Self {
-        let page = Self::within("", status.canonical_reason().unwrap_or("Error"));
-        Self { status, ..page.with(html! { p.empty { (message.to_string()) } }) }
+        Self::within("", status.canonical_reason().unwrap_or("Error")).failed(status, message)
+    }
+
+    /// Appends why the rest of the page is missing.
+    pub fn failed(self, status: StatusCode, message: impl Display) -> Self {
+        Self { status, ..self.with(html! { p.empty { (message.to_string()) } }) }
     }
 
     /// The same for what doesn't exist and what the user may not see.
@@ -80,6 +84,11 @@ impl Page {
 
     pub fn follows(self, changes: &'static str) -> Self {
         Self { changes: Some(changes), ..self }
+    }
+
+    /// For content that the role's changes say nothing about. It saves the browser a connection.
+    pub fn without_updates(self) -> Self {
+        self.follows("")
     }
 
     pub fn script(self, asset: &'static str) -> Self {

@@ -25,7 +25,12 @@ pub fn facts(facts: &[(&str, Markup)]) -> Markup {
 
 /// A state in lower case, coloured by whether it needs attention.
 pub fn state(name: &str) -> Markup {
-    let tone = match name {
+    html! { span class={ "state " (tone(name)) } { (name) } }
+}
+
+/// The class with the colour of a state.
+pub(crate) fn tone(state: &str) -> &'static str {
+    match state {
         "active" | "running" | "healthy" | "leader" | "succeeded" | "connected" | "done" => "good",
         "staging" | "starting" | "deploying" | "scheduled" | "in progress" => "busy",
         "silent" | "waiting" | "draining" | "killing" | "stopping" | "paused" | "reconnecting" => {
@@ -34,8 +39,7 @@ pub fn state(name: &str) -> Markup {
         "failed" | "failing" | "error" | "lost" | "dropped" | "gone" | "down" => "bad",
         "unhealthy" | "unreachable" | "disconnected" | "disk full" | "Docker down" => "bad",
         _ => "",
-    };
-    html! { span class={ "state " (tone) } { (name) } }
+    }
 }
 
 /// `running` for TASK_RUNNING.
@@ -77,6 +81,15 @@ pub fn mebibytes(value: f64) -> String {
     let (unit, size) =
         units.into_iter().find(|(_, size)| value >= f64::from(*size)).unwrap_or(("MiB", 1));
     format!("{}\u{a0}{unit}", number((value / f64::from(size) * 10.0).round() / 10.0))
+}
+
+/// The size of a file.
+pub fn bytes(count: u64) -> String {
+    match count {
+        0..1_024 => format!("{count}\u{a0}B"),
+        1_024..1_048_576 => format!("{}\u{a0}KiB", number((count as f64 / 102.4).round() / 10.0)),
+        _ => mebibytes(count as f64 / 1_048_576.0),
+    }
 }
 
 /// The resources of a task.

@@ -56,13 +56,14 @@ pub struct Table<'a> {
     columns: &'a [&'a str],
     /// The states to choose from, if it has the page's search form.
     states: Option<&'a [&'a str]>,
+    orders: &'a [&'a str],
     /// Without this text an empty table is left out.
     empty: Option<Markup>,
 }
 
 impl<'a> Table<'a> {
     pub fn new(query: &'a Query, title: &'static str, columns: &'a [&'a str]) -> Self {
-        Self { query, title, has_heading: true, columns, states: None, empty: None }
+        Self { query, title, has_heading: true, columns, states: None, orders: &[], empty: None }
     }
 
     /// For a table that the page's title names.
@@ -73,6 +74,11 @@ impl<'a> Table<'a> {
     /// Adds the form for a [`Search`], which the caller applies.
     pub fn searchable(self, states: &'a [&'a str]) -> Self {
         Self { states: Some(states), ..self }
+    }
+
+    /// Adds a choice of the parameter `order` to that form, which the caller applies too.
+    pub fn ordered_by(self, orders: &'a [&'a str]) -> Self {
+        Self { orders, ..self }
     }
 
     pub fn or(self, empty: impl Render) -> Self {
@@ -156,14 +162,24 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn search_form(&self, states: &[&str]) -> Markup {
+    /// The form alone, for a page that shows its findings in another way.
+    pub fn search_form(&self, states: &[&str]) -> Markup {
         let label = format!("Search {}", self.title.to_lowercase());
         let chosen = self.query.get("state");
         html! {
             form #search role="search" data-keep {
-                @if let Some(id) = self.query.get("id") { input type="hidden" name="id" value=(id); }
+                @for name in ["id", "framework", "path"] {
+                    @if let Some(value) = self.query.get(name) { input type="hidden" name=(name) value=(value); }
+                }
                 input type="search" name="q" value=[self.query.get("q")]
                     aria-label=(label) placeholder=(label);
+                @if !self.orders.is_empty() {
+                    select name="order" aria-label="Order" {
+                        @for order in self.orders {
+                            option value=(order) selected[self.query.get("order") == Some(order)] { "By " (order) }
+                        }
+                    }
+                }
                 @if !states.is_empty() {
                     select name="state" aria-label="State" {
                         option value="" { "Any state" }
