@@ -11,23 +11,24 @@ use meros_plugin_api::authz::Action::{DeleteRunSpec, UpdateRunSpec, ViewRunSpec}
 use meros_web::{Button, Link, Page, Search, Table, cells, facts, path_segment, show};
 use serde_json::json;
 
+use super::graph;
 use super::runs::{self, job_link, time};
 use crate::context::{Context, Outcome};
 use crate::document::tidy;
 use crate::native::views;
 
-const STATES: &[&str] =
+pub(super) const STATES: &[&str] =
     &["running", "waiting", "failed", "succeeded", "stopped", "suspended", "never run"];
 
-struct Summary {
-    spec: Arc<JobSpec>,
-    state: &'static str,
+pub(super) struct Summary {
+    pub(super) spec: Arc<JobSpec>,
+    pub(super) state: &'static str,
     last_run: Option<(RunId, Millis)>,
     next_run: Option<Millis>,
 }
 
 impl Summary {
-    fn of(batch: &Batch, job: &Job) -> Self {
+    pub(super) fn of(batch: &Batch, job: &Job) -> Self {
         let last = job.active.last().or(job.history.back()).and_then(|id| batch.run(*id).ok());
         Self {
             spec: Arc::clone(&job.spec),
@@ -45,6 +46,7 @@ impl Summary {
 pub(super) async fn list(cx: Context<'_>) -> Outcome<Page> {
     let search = Search::of(&cx.request.query);
     let mut jobs = cx.list(Native, String::new(), usize::MAX, Summary::of).await?;
+    let has_dependencies = jobs.iter().any(|job| !job.spec.after.jobs.is_empty());
     jobs.retain(|job| search.matches(job.state, &[&job.spec.id, description(&job.spec)]));
     let none =
         html! { "No jobs yet. Create one here, or try " code { "meros job run -- date" } "." };
@@ -64,6 +66,7 @@ pub(super) async fn list(cx: Context<'_>) -> Outcome<Page> {
         ]
     });
     Ok(Page::section("Jobs")
+        .button(has_dependencies, Link::new("Dependencies", "/ui/jobs/graph").as_button())
         .button(cx.authorize_put("/").is_ok(), Link::new("New job", "/ui/jobs/new").as_button())
         .with(table))
 }
@@ -79,6 +82,7 @@ pub(super) async fn show(cx: Context<'_>, id: &str) -> Outcome<Page> {
     let incident = |it: &(Millis, String)| html! { (time(Some(it.0))) ": " (it.1) };
     let runs =
         runs::rows(cx, runs::table(cx), history.into_iter().chain(active).rev().collect()).await?;
+    let graph = graph::around(cx, id).await?;
     let page = Page::within("Jobs", id)
         .state(summary.state)
         .with(facts![
@@ -98,6 +102,7 @@ pub(super) async fn show(cx: Context<'_>, id: &str) -> Outcome<Page> {
             ("Last skipped", show::list(state.last_skipped.iter().map(incident))),
             ("Notification not delivered", show::list(state.last_undelivered.iter().map(incident))),
         ])
+        .with(graph)
         .with(runs)
         .with(show::definition(&tidy(json!(spec))));
     Ok(with_buttons(cx, &spec, page))
@@ -137,16 +142,21 @@ fn triggers(JobSpec { schedules, after, .. }: &JobSpec) -> Markup {
             }
         }
         @if !after.jobs.is_empty() {
-            @match after.on {
-                ParentResult::Success => "after ",
-                ParentResult::Failure => "after a failure of ",
-                ParentResult::Either => "after any result of ",
-                ParentResult::Always => "after each round of ",
-            }
+            (condition(after.on))
             @if after.need == Need::Any { "one of " }
             (show::list(after.jobs.iter().map(|id| job_link(id))))
         } @else if schedules.is_empty() {
             "on request"
         }
+    }
+}
+
+/// The words before a parent's name.
+pub(super) fn condition(on: ParentResult) -> &'static str {
+    match on {
+        ParentResult::Success => "after ",
+        ParentResult::Failure => "after a failure of ",
+        ParentResult::Either => "after any result of ",
+        ParentResult::Always => "after each round of ",
     }
 }

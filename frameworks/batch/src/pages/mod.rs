@@ -1,6 +1,7 @@
 //! The batch framework's web pages, below `/ui`. They copy what they show on the core's thread.
 
 mod editor;
+mod graph;
 mod jobs;
 mod runs;
 
@@ -27,6 +28,7 @@ async fn page(cx: Context<'_>) -> Outcome<Page> {
     let id = cx.request.query.get("id").unwrap_or_default();
     match (cx.request.uri.trim_end_matches('/'), id.parse()) {
         ("/ui" | "/ui/jobs", _) => jobs::list(cx).await,
+        ("/ui/jobs/graph", _) => graph::all(cx).await,
         ("/ui/job", _) => jobs::show(cx, id).await,
         ("/ui/new" | "/ui/jobs/new", _) => Ok(editor::create()),
         ("/ui/edit" | "/ui/jobs/edit", _) => editor::edit(cx, id).await,
