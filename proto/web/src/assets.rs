@@ -13,9 +13,13 @@ pub fn asset(name: &str) -> Option<Response<Bytes>> {
         "api.js" => (SCRIPT, include_str!("../assets/api.js")),
         "buttons.js" => (SCRIPT, include_str!("../assets/buttons.js")),
         "editor.js" => (SCRIPT, include_str!("../assets/editor.js")),
+        "files.js" => (SCRIPT, include_str!("../assets/files.js")),
+        "keys.js" => (SCRIPT, include_str!("../assets/keys.js")),
         "live.js" => (SCRIPT, include_str!("../assets/live.js")),
+        "screen.js" => (SCRIPT, include_str!("../assets/screen.js")),
         "session.js" => (SCRIPT, include_str!("../assets/session.js")),
         "task.js" => (SCRIPT, include_str!("../assets/task.js")),
+        "terminal.js" => (SCRIPT, include_str!("../assets/terminal.js")),
         _ => return None,
     };
     let head =
