@@ -166,6 +166,7 @@ fn may_change<T>(request: &Request<T>) -> bool {
         "/api/v1/scheduler" | "/health" | "/version" | "/redirect" => false,
         // Each keystroke of a session in a container is such a request.
         path if path.starts_with("/agent/") && is_input(request) => false,
+        "/ui" if request.uri().path() == "/ui/task/terminal/input" => false,
         "/logging/toggle" => request.uri().query().is_some(),
         _ => !request.method().is_safe(),
     }

@@ -125,6 +125,20 @@ pub(crate) async fn ask_as_master(api: &Api, name: &str, path: &str) -> Option<A
     api.roles.send(&peer, &address, sent).await.ok()
 }
 
+/// Sends `sent` to an agent for the caller of `request`.
+pub(crate) async fn ask_agent(
+    api: &Api,
+    request: &Request,
+    id: &str,
+    mut sent: http::Request<Body>,
+) -> Result<Answer, String> {
+    let Route { peer, address, audience } = api.directory.agent(api, id).await?;
+    let authorization = relay::authorization(&api.guard, request, audience);
+    sent.headers_mut().extend(authorization.map(|it| (header::AUTHORIZATION, it)));
+    let answer = api.roles.send(&peer, &address, sent).await;
+    answer.map_err(|why| format!("The master can't reach the agent at {address}: {why}"))
+}
+
 /// Sends an agent an order in the master's own name, with all rights.
 pub(crate) async fn post_to_agent(
     api: &Api,

@@ -16,6 +16,8 @@ mod relay;
 pub(crate) mod session;
 
 pub(crate) use directory::Directory;
-pub(crate) use forward::{ask_as_master, ask_framework, post_to_agent, to_leader, to_peer};
+pub(crate) use forward::{
+    ask_agent, ask_as_master, ask_framework, post_to_agent, to_leader, to_peer,
+};
 pub(crate) use relay::authorization;
 pub(crate) use target::{BATCH, Destination, MARATHON, Target, is_ping};
