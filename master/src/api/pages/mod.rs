@@ -9,6 +9,7 @@ mod remote;
 mod agents;
 mod attention;
 mod events;
+mod files;
 mod frameworks;
 mod maintenance;
 mod masters;
@@ -20,6 +21,7 @@ mod sandbox;
 mod search;
 mod services;
 mod tasks;
+mod terminal;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -50,8 +52,11 @@ pub(super) async fn answer(api: Arc<Api>, request: Request) -> Response {
 }
 
 async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
-    if !request.method.is_safe() {
-        return Err(Rejection::method("GET", &request.method));
+    match request.path.as_str() {
+        "/ui/task/terminal/open" => return terminal::open(api, request).await,
+        "/ui/task/terminal/input" => return terminal::input(&api, request).await,
+        _ if !request.method.is_safe() => return Err(Rejection::method("GET", &request.method)),
+        _ => {}
     }
     if let Some(asset) = request.path.strip_prefix("/ui/assets/").and_then(meros_web::asset) {
         return Ok(asset.map(Into::into));
@@ -62,6 +67,8 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
         Changes::PATH => return live::changes(&api, &request),
         "/ui/task/output" => return sandbox::output(Context::read(api, request).await?).await,
         "/ui/task/usage" => return sandbox::usage(Context::read(api, request).await?).await,
+        "/ui/task/files" => return files::show(Context::read(api, request).await?).await,
+        "/ui/task/download" => return files::download(Context::read(api, request).await?).await,
         "/ui/tasks/output" => return Ok(sandbox::outputs(&Context::read(api, request).await?)),
         "/ui/task/addresses" => {
             let cx = Context::read(api, request).await?;
@@ -85,6 +92,7 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
         "/ui/roles" => roles::list,
         "/ui/tasks" => tasks::list,
         "/ui/task" => tasks::show,
+        "/ui/task/terminal" => terminal::show,
         _ => |_| Page::missing("page"),
     };
     // Waiting counts as cost, so that many open pages slow their updates down.

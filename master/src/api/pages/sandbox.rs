@@ -1,4 +1,4 @@
-//! A task's output and resource use, fetched from its agent, which browsers often can't reach.
+//! A task's output, files and resource use, fetched from its agent, which browsers often can't reach.
 //!
 //! Both the master's and the agent's ACLs apply. Only the agent's registered address is contacted.
 
@@ -9,13 +9,12 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use maud::html;
 use meros_access::{Audience, not_authorized};
 use meros_plugin_api::authz::Action;
-use meros_proto::ids::ContainerId;
 use meros_proto::task_state;
-use meros_runtime::client::role::{self, Peer, RoleClient};
+use meros_runtime::client::role::{self, Answer, Peer, RoleClient};
 use meros_runtime::files::growth;
 use meros_web::{show, url};
 use serde_json::{Value, json};
@@ -23,7 +22,6 @@ use tokio::sync::mpsc;
 use warp::reply::{Reply, Response};
 
 use super::context::{Context, FrameworkTask};
-use crate::api::convert::task_status;
 use crate::api::respond::{self, Rejection};
 use crate::front;
 
@@ -93,7 +91,7 @@ pub(super) fn outputs(cx: &Context) -> Response {
     as_lines(pieces)
 }
 
-fn as_lines(mut pieces: mpsc::Receiver<String>) -> Response {
+pub(super) fn as_lines(mut pieces: mpsc::Receiver<String>) -> Response {
     let lines = stream::poll_fn(move |task| pieces.poll_recv(task)).map(Ok::<_, Infallible>);
     let response = warp::reply::stream(lines).into_response();
     respond::with_header(response, CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"))
@@ -137,7 +135,27 @@ pub(super) async fn usage(cx: Context) -> Result<Response, Rejection> {
     Ok(respond::body("text/html; charset=utf-8", html! { @for card in cards { (card) } }.0.into()))
 }
 
-struct Sandbox {
+/// Why something of a sandbox can't be shown.
+pub(super) struct Failure {
+    pub(super) status: StatusCode,
+    pub(super) message: String,
+    /// The status of the agent's refusal, or 413 for an answer that is too long.
+    pub(super) of_agent: Option<StatusCode>,
+}
+
+impl Failure {
+    fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into(), of_agent: None }
+    }
+}
+
+impl From<Failure> for Rejection {
+    fn from(failure: Failure) -> Self {
+        Self::new(failure.status, failure.message)
+    }
+}
+
+pub(super) struct Sandbox {
     client: RoleClient,
     agent: SocketAddr,
     peer: Peer,
@@ -151,26 +169,22 @@ struct Sandbox {
 
 impl Sandbox {
     /// It doesn't borrow `cx`, whose snapshot shouldn't be held while the agent is asked.
-    fn of(
+    pub(super) fn of(
         cx: &Context,
         task: Option<FrameworkTask<'_>>,
         action: Action,
-    ) -> Result<Self, Rejection> {
-        let missing = |text| Rejection::new(StatusCode::NOT_FOUND, text);
+    ) -> Result<Self, Failure> {
+        let missing = |text| Failure::new(StatusCode::NOT_FOUND, text);
         let (framework, task) =
             task.ok_or_else(|| missing("The master doesn't know this task."))?;
         if !cx.viewer().may_on_task(action, &framework.spec, task) {
-            return Err(Rejection::new(StatusCode::FORBIDDEN, not_authorized("see this", action)));
+            return Err(Failure::new(StatusCode::FORBIDDEN, not_authorized("see this", action)));
         }
         let agent =
             cx.agent(&task.agent).and_then(|it| it.spec.pid.rsplit('@').next()?.parse().ok());
         let executor = task.executor.as_ref().map_or(task.id.as_str(), |id| id.as_str()).to_owned();
-        let container =
-            task.statuses.iter().find_map(|it| task_status(it).container_status?.container_id);
         // An executor writes the status. A valid id can't point to other sandboxes.
-        let nested = ContainerId::from_proto(container.as_ref())
-            .map(|id| id.nested_path())
-            .unwrap_or_default();
+        let nested = super::tasks::container(task).map(|id| id.nested_path()).unwrap_or_default();
         let has_tls = cx.agent(&task.agent).is_some_and(|it| it.spec.tls.is_some());
         let agent = agent.ok_or_else(|| missing("The task's agent isn't registered."))?;
         let authorization =
@@ -232,7 +246,7 @@ impl Sandbox {
 
     /// Waits for more output if `wanted` is the end of the file.
     async fn piece(&self, file: &str, wanted: u64) -> Result<Value, Rejection> {
-        let read = url("/files/read", &[("path", &format!("{}/{file}", self.directory))]);
+        let read = self.url("read", file);
         let size = self.get(&read).await?["offset"].as_u64().unwrap_or(0);
         // The file may have been truncated.
         let offset =
@@ -265,44 +279,60 @@ impl Sandbox {
         Ok(own.map(|it| it["statistics"].clone()).unwrap_or_default())
     }
 
+    /// The agent's `/files/ENDPOINT` for a path in the sandbox.
+    pub(super) fn url(&self, endpoint: &str, path: &str) -> String {
+        url(&format!("/files/{endpoint}"), &[("path", &format!("{}/{path}", self.directory))])
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Result<Value, Failure> {
+        let body = self.read(path, ANSWER_BYTES_MAX).await?;
+        serde_json::from_slice(&body).map_err(|_| self.failed("not JSON"))
+    }
+
+    pub(super) async fn read(&self, path: &str, bytes_max: usize) -> Result<bytes::Bytes, Failure> {
+        let body = Limited::new(self.open(path).await?.into_body(), bytes_max).collect();
+        let body =
+            tokio::time::timeout(TIMEOUT, body).await.map_err(|_| self.failed("no answer"))?;
+        body.map(|it| it.to_bytes()).map_err(|error| Failure {
+            of_agent: error.is::<LengthLimitError>().then_some(StatusCode::PAYLOAD_TOO_LARGE),
+            ..self.failed(error)
+        })
+    }
+
+    /// Passes the user's credential on only if the agent asks for one.
+    pub(super) async fn open(&self, path: &str) -> Result<Answer, Failure> {
+        let mut answer = self.send(path, None).await?;
+        if answer.status() == StatusCode::UNAUTHORIZED {
+            // Only a connection whose answer was read is used again.
+            let refusal = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect();
+            drop(tokio::time::timeout(TIMEOUT, refusal).await);
+            answer = self.send(path, self.authorization.clone()).await?;
+        }
+        let failure = match answer.status() {
+            StatusCode::OK => return Ok(answer),
+            StatusCode::NOT_FOUND => {
+                self.failed("the task hasn't started, or its files are deleted")
+            }
+            other => self.failed(other),
+        };
+        Err(Failure { of_agent: Some(answer.status()), ..failure })
+    }
+
     async fn send(
         &self,
         path: &str,
         authorization: Option<HeaderValue>,
-    ) -> Result<(StatusCode, bytes::Bytes), String> {
+    ) -> Result<Answer, Failure> {
         let request = http::Request::get(path).body(role::whole(""));
-        let mut request = request.map_err(|error| error.to_string())?;
+        let mut request = request.map_err(|error| self.failed(error))?;
         request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
-        let answer = self.client.send(&self.peer, &self.agent.to_string(), request).await;
-        let (head, body) = answer.map_err(|error| error.to_string())?.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
-        Ok((head.status, body.map_err(|error| error.to_string())?.to_bytes()))
+        let sending = self.client.send(&self.peer, &self.agent.to_string(), request);
+        let answer = tokio::time::timeout(TIMEOUT, sending).await;
+        answer.map_err(|_| self.failed("no answer"))?.map_err(|error| self.failed(error))
     }
 
-    /// Passes the user's credential on only if the agent asks for one.
-    async fn get(&self, path: &str) -> Result<Value, Rejection> {
-        let failed = |why: &dyn std::fmt::Display| {
-            Rejection::new(
-                StatusCode::BAD_GATEWAY,
-                format!("The agent at {} can't show this: {why}", self.agent),
-            )
-        };
-        let exchange = tokio::time::timeout(TIMEOUT, async {
-            match self.send(path, None).await? {
-                first if first.0 == StatusCode::UNAUTHORIZED => {
-                    self.send(path, self.authorization.clone()).await
-                }
-                first => Ok(first),
-            }
-        });
-        let (status, body) =
-            exchange.await.map_err(|_| failed(&"no answer"))?.map_err(|error| failed(&error))?;
-        match status {
-            StatusCode::OK => serde_json::from_slice(&body).map_err(|_| failed(&"not JSON")),
-            StatusCode::NOT_FOUND => {
-                Err(failed(&"the task hasn't started, or its files are deleted"))
-            }
-            other => Err(failed(&other)),
-        }
+    fn failed(&self, why: impl std::fmt::Display) -> Failure {
+        let message = format!("The agent at {} can't show this: {why}", self.agent);
+        Failure::new(StatusCode::BAD_GATEWAY, message)
     }
 }

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use maud::{Markup, html};
 use meros_master_core::{FrameworkView, Status, Task};
 use meros_plugin_api::authz::Action;
+use meros_proto::ids::ContainerId;
 use meros_proto::task_state;
 use meros_proto::time::Timestamp;
 use meros_proto::v1::{self, TaskState};
@@ -70,9 +71,7 @@ pub(super) fn rows<'a>(
 }
 
 pub(super) fn show(cx: &Context) -> Page {
-    let Some((framework, task)) = cx.task() else {
-        return Page::missing("task").with("The master remembers only the latest ended tasks.");
-    };
+    let Some((framework, task)) = cx.task() else { return missing() };
     let may = |action| cx.viewer().may_on_task(action, &framework.spec, task);
     let info: v1::TaskInfo = kept(&task.raw);
     let labels = info
@@ -93,8 +92,7 @@ pub(super) fn show(cx: &Context) -> Page {
             ]
         },
     );
-    Page::within("Tasks", name(task))
-        .state(&show::task_state(task.state))
+    frame(cx, (framework, task), "Details")
         .script("task.js")
         .with(show::list(
             is_running.then(|| super::ports::of_task(cx, task, &info, &framework.spec.name)),
@@ -125,6 +123,42 @@ pub(super) fn show(cx: &Context) -> Page {
         })
         .with(history)
         .with(html! { @if may(Action::AccessSandbox) { (show::output(task.state == TaskState::TaskFailed)) } })
+}
+
+pub(super) fn missing() -> Page {
+    Page::missing("task").with("The master remembers only the latest ended tasks.")
+}
+
+/// The heading and tabs that a task's pages share.
+pub(super) fn frame(cx: &Context, (framework, task): FrameworkTask<'_>, current: &str) -> Page {
+    let has_files = cx.viewer().may_on_task(Action::AccessSandbox, &framework.spec, task);
+    let has_terminal =
+        task.state == TaskState::TaskRunning && super::terminal::may_open(cx, (framework, task));
+    let tabs = [
+        ("Details", "/ui/task", true),
+        ("Files", "/ui/task/files", has_files),
+        ("Terminal", "/ui/task/terminal", has_terminal),
+    ];
+    let query = [("id", task.id.as_str()), ("framework", task.framework.as_str())];
+    let page = Page::within("Tasks", name(task)).below(owner(cx, framework, task));
+    page.state(&show::task_state(task.state)).with(html! {
+        nav.tabs aria-label="Task" {
+            @for (name, path, is_shown) in tabs {
+                @if is_shown || name == current {
+                    a href=(url(path, &query)) aria-current=[(name == current).then_some("page")] { (name) }
+                }
+            }
+            small.clipped title=(task.id.as_str()) {
+                @if let Some(agent) = cx.agent(&task.agent) { (agent.spec.hostname) " · " }
+                (task.id.as_str())
+            }
+        }
+    })
+}
+
+pub(super) fn container(task: &Task) -> Option<ContainerId> {
+    let id = task.statuses.iter().find_map(|it| task_status(it).container_status?.container_id);
+    ContainerId::from_proto(id.as_ref()).ok()
 }
 
 /// The app, run or job that a task of one of our frameworks belongs to.
