@@ -77,7 +77,8 @@ fn menu(request: &Request) -> Option<Menu> {
 }
 
 fn page_of_master(term: &Term, request: &Request) -> Option<String> {
-    let is_masters = matches!(&*request.uri, "/ui/task" | "/ui/agent" | "/ui/framework");
+    let is_masters =
+        matches!(&*request.uri, "/ui/task" | "/ui/task/terminal" | "/ui/agent" | "/ui/framework");
     let url = term.calls.link().filter(|_| is_masters)?.master.url(&request.uri);
     Some(meros_web::url(&url, &Vec::from_iter(request.query.pairs())))
 }

@@ -171,6 +171,15 @@ fn row(cx: &Context, app: &RunSpec, instance: &Instance) -> Vec<Markup> {
         agent,
         show::list(ports),
         show::list(task.started_at.map(show::time)),
-        show::list(cx.may(Action::UpdateRunSpec, &app.id).then_some(&kill)),
+        html! {
+            @if cx.may(Action::UpdateRunSpec, &app.id) {
+                div.buttons {
+                    @if task.condition == Condition::Running {
+                        @for id in task.live_ids() { (cx.terminal_link(id).as_button()) }
+                    }
+                    (kill)
+                }
+            }
+        },
     ]
 }

@@ -52,6 +52,13 @@ impl Context {
         master_link(&self.api.term, task_name(task), "task", task.as_str())
     }
 
+    /// In a pod it names the container.
+    pub(super) fn terminal_link(&self, task: &TaskId) -> Link {
+        let name = task_name(task);
+        let container = name.find(' ').map_or("", |at| &name[at..]);
+        master_link(&self.api.term, format!("Terminal{container}"), "task/terminal", task.as_str())
+    }
+
     pub(super) fn agent_link(&self, agent: &Agent) -> Link {
         master_link(&self.api.term, &agent.hostname, "agent", agent.id.as_str())
     }
