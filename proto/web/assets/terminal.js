@@ -14,6 +14,7 @@ import { clear, draw, measure, scrollToEnd, selectedText } from "./screen.js";
  */
 
 const INPUT_BYTES = 32 << 10;
+const COLUMNS_MIN = 20;
 const BROKEN = "The connection broke or your credential has ended, and with it the command.";
 const [terminal, start] = ["terminal", "start"].map(byId);
 const keys = /** @type {HTMLTextAreaElement} */ (byId("keys"));
@@ -101,6 +102,8 @@ async function run(session, words) {
 
 function resize() {
   const [before, { rows, columns }] = [size, measure()];
+  // Narrowing cuts lines for good, and a window can be tiny for a moment.
+  if (before && columns < COLUMNS_MIN) return;
   size = `rows=${rows}&columns=${columns}`;
   if (size !== before) type("");
 }
