@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { after, before, test } from "node:test";
+import { after, afterEach, before, test } from "node:test";
 import { Cluster, app, confirm, follow, hasState, press, sees } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -16,7 +16,7 @@ before(async () => {
   /** @param {string} objects */
   const denied = (objects) => [{ principals: guest, [objects]: { type: "NONE" } }];
   const acls = {
-    view_apps: [{ principals: guest, ids: { values: ["/public"] } }, ...denied("ids")],
+    view_apps: [{ principals: guest, ids: { values: ["/public", "open.%"] } }, ...denied("ids")],
     ...{ create_apps: denied("ids"), update_apps: denied("ids"), delete_apps: denied("ids") },
     ...{ view_tasks: denied("users"), drain_agents: denied("agents"), view_system: denied("routes") },
     access_sandboxes: [{ principals: { values: ["ops"] }, users: { type: "ANY" } }, { principals: { type: "ANY" }, users: { type: "NONE" } }],
@@ -31,6 +31,7 @@ before(async () => {
   await cluster.apply([app("/payroll/big", { cpus: 99 })], "--no-wait");
   await cluster.run("job", "run", "payroll");
 });
+afterEach(() => cluster.closePages());
 after(() => cluster.stop());
 
 test("pages and streams need the API's credentials", async () => {
@@ -54,6 +55,16 @@ test("no page shows what the user may not see", async () => {
   }
 });
 
+test("a hidden job is in no graph, and connects no others", async () => {
+  const chain = ["open.a", "open.b", "hidden", "open.c", "open.d"];
+  await cluster.apply(chain.map((id, at) => ({ id, task: { cmd: "true" }, after: { jobs: at ? [chain[at - 1]] : [] } })));
+  const guest = await signedIn("guest");
+  for (const [path, names] of [["jobs/graph", "open.a open.b open.c open.d"], ["job?id=open.a", "open.a open.b"]]) {
+    await guest.goto(`${urls.batch}/ui/${path}`);
+    assert.equal((await guest.locator(".graph .name").allTextContents()).join(" "), names);
+  }
+});
+
 test("controls follow permissions", async () => {
   const page = await signedIn("guest");
   await page.goto(`${urls.marathon}/ui/app?id=/public`);
@@ -68,7 +79,11 @@ test("output needs access to the sandbox, and the agent gets the credential", as
   await ops.goto(`${urls.master}/ui/tasks`);
   await follow(ops, "/payroll/db");
   await sees(ops, "salaries");
-  assert.equal((await auditor.request.get(ops.url().replace("/task?", "/task/output?"))).status(), 403);
+  for (const part of ["output", "files", "download"]) {
+    const url = `${ops.url().replace("/task?", `/task/${part}?`)}&path=stdout`;
+    assert.equal((await auditor.request.get(url)).status(), 403, part);
+    if (part !== "output") assert.match(await (await ops.request.get(url)).text(), /salaries/);
+  }
 });
 
 test("a form on another site changes nothing", async (t) => {

@@ -3,16 +3,18 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { basename } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 /** @typedef {import("playwright-core").Page} Page */
 /** @typedef {{kind: string, url: string, child: import("node:child_process").ChildProcess}} Role */
 
 const MEROS = process.env.MEROS ?? "meros";
+const AXE = readFileSync(new URL("node_modules/axe-core/axe.min.js", import.meta.url), "utf8");
 
 export class Cluster {
   folder = mkdtempSync(`${tmpdir()}/meros-browser-`);
@@ -72,11 +74,19 @@ export class Cluster {
 
   /** @param {import("playwright-core").BrowserContextOptions} [options] */
   async newPage(options) {
-    const page = await (await this.browser).newPage(options);
-    page.setDefaultTimeout(20_000);
+    const context = await (await this.browser).newContext(options);
+    context.setDefaultTimeout(60_000);
+    const assets = process.env.MEROS_ASSETS;
+    if (assets) await context.route("**/ui/assets/*", (route) => route.fulfill({ path: `${assets}/${basename(route.request().url())}` }));
+    const page = await context.newPage();
     page.on("pageerror", (error) => this.scriptErrors.push(String(error)));
     page.on("console", (line) => /Content Security/.test(line.text()) && this.scriptErrors.push(line.text()));
     return page;
+  }
+
+  /** An open page keeps updating itself, which slows later tests down. */
+  async closePages() {
+    await Promise.all((await this.browser).contexts().map((context) => context.close()));
   }
 
   async stop() {
@@ -117,7 +127,28 @@ export async function confirm(page, name, value) {
 
 /** All findings of axe, of any impact. @param {Page} page */
 export async function findings(page) {
+  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(`${AXE}; null`);
   /** @type {import("axe-core").Result[]} */
-  const violations = await page.evaluate(`${axe.source}; axe.run({ resultTypes: ["violations"] }).then((r) => r.violations)`);
+  const violations = await page.evaluate(`axe.run({ resultTypes: ["violations"] }).then((r) => r.violations)`);
   return violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`);
+}
+
+/** Checks the page as it is, wide and light, then narrow and dark. @type {(page: Page, name: string) => Promise<void>} */
+export async function looksRight(page, name) {
+  for (const [width, colorScheme] of /** @type {const} */ ([[1280, "light"], [375, "dark"]])) {
+    await page.setViewportSize({ width, height: 720 });
+    await page.emulateMedia({ colorScheme });
+    assert.deepEqual(await findings(page), [], name);
+    assert.ok((await page.evaluate(() => document.documentElement.scrollWidth)) <= width, `${name} scrolls sideways`);
+    const folder = process.env.MEROS_SCREENSHOTS;
+    if (folder) await page.screenshot({ path: `${folder}/${name}-${width}.png`, fullPage: true, caret: "initial" });
+  }
+  await page.setViewportSize({ width: 1280, height: 720 });
+}
+
+/** @param {() => boolean | Promise<boolean>} condition */
+export async function until(condition) {
+  for (const deadline = Date.now() + 60_000; !(await condition()); await sleep(50)) {
+    assert.ok(Date.now() < deadline, `timed out: ${condition}`);
+  }
 }

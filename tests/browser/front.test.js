@@ -1,9 +1,10 @@
 // One address with --access cluster: sign-in, the one menu, search, and an app's addresses and output.
 
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
-import { after, before, test } from "node:test";
-import { Cluster, app, findings, follow, press, sees } from "./cluster.js";
+import { readFileSync, writeFileSync } from "node:fs";
+import { after, afterEach, before, test } from "node:test";
+import { Cluster, app, findings, follow, press, sees, until } from "./cluster.js";
+import { download, enter, isRunning, shows, start, startSleeping } from "./terminal.js";
 
 const cluster = new Cluster();
 let [address, identity] = ["", ""];
@@ -34,13 +35,13 @@ before(async () => {
   const users = cluster.write("users.json", { credentials: [{ principal: "ops", secret: "pw" }] });
   const access = ["--access", "cluster"];
   const masters = [...access, "--credentials", users, "--authenticate-http-readonly", "--authenticate-http-readwrite"];
-  await cluster.start("master", "--init", ...masters);
+  await cluster.start("master", "--init", ...masters, "--audit-log", `${cluster.folder}/master.audit`);
   identity = `${cluster.folder}/master-0/identity.pem`;
   const tokens = JSON.parse(await admin("master", "tokens", "--json"));
   const secret = `${cluster.folder}/system.token`;
   writeFileSync(secret, await admin("token", "create", "system", "--policy", "system-framework"), { mode: 0o600 });
   address = (await cluster.start("master", "--join", tokens.master, ...masters)).url;
-  await cluster.start("agent", "--join", tokens.agent, "--tls", "prefer", ...access);
+  await cluster.start("agent", "--join", tokens.agent, "--tls", "prefer", ...access, "--audit-log", `${cluster.folder}/agent.audit`);
   const credential = ["--mesos-authentication-principal", "system", "--mesos-authentication-secret-file", secret];
   for (const role of ["marathon", "batch"]) await cluster.start(role, "--join", tokens.master, ...credential, ...access);
   for (const role of ["marathon", "batch"]) {
@@ -52,6 +53,7 @@ before(async () => {
   await admin("apply", "-f", cluster.write("web.json", app("/web", { cmd: "echo port $PORT0; sleep 600", instances: 2, portDefinitions })), "--monitor=0s");
   await admin("apply", "-f", cluster.write("big.json", [app("/big", { cpus: 99 }), { id: "web-report", task: { cmd: "true" } }]), "--no-wait");
 });
+afterEach(() => cluster.closePages());
 after(() => cluster.stop());
 
 test("one sign-in and one menu lead to everything, until the token is removed", async () => {
@@ -99,6 +101,33 @@ test("a member sees only the namespace, and signs out", async () => {
   await press(page, "Sign out");
   await sees(page, "Sign in to Meros");
   assert.deepEqual(await page.context().cookies(), []);
+});
+
+test("a terminal is its user's, is audited, and ends with the token", async () => {
+  const page = await signIn(await admin("token", "create", "dee", "--policy", "cluster-admin"), "/ui/app?id=/web");
+  await follow(page, "Terminal");
+  const [input] = await Promise.all([page.waitForRequest("**/input?*"), start(page, "env PS1= sh")]);
+  await enter(page, "echo typed | tee note");
+  await shows(page, "typed");
+  const files = await page.context().newPage();
+  await files.goto(`${page.url().replace("/terminal", "/files")}&path=note`);
+  assert.deepEqual(await download(files), ["note", Buffer.from("typed\n")]);
+
+  const open = `${page.url().replace("?", "/open?")}&rows=24&columns=80`;
+  for (const [policy, url, status] of /** @type {const} */ ([["cluster-admin", input.url(), 404], ["cluster-viewer", open, 403]])) {
+    const headers = { Authorization: `Bearer ${await admin("token", "create", `other-${status}`, "--policy", policy)}` };
+    assert.equal((await fetch(url, { method: "POST", headers, body: "exit\r" })).status, status);
+    assert.equal((await page.request.post(url)).status(), 401, "only the cookie");
+  }
+  const sleeper = await startSleeping(page);
+  await admin("token", "remove", "dee");
+  await sees(page, /credential/);
+  await until(() => !isRunning(sleeper));
+  for (const [role, entry] of [["master", "arg=env"], ["agent", "LAUNCH_NESTED_CONTAINER_SESSION"]]) {
+    const own = () => readFileSync(`${cluster.folder}/${role}.audit`, "utf8").split("\n").filter((line) => line.includes('dee"'));
+    await until(() => own().some((line) => line.includes(entry)));
+    assert.deepEqual(own().filter((line) => /input/i.test(line)), []);
+  }
 });
 
 test("a password signs in too", async () => {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { Cluster, app, confirm, findings, follow, hasState, press, sees } from "./cluster.js";
+import { Cluster, app, confirm, findings, follow, hasState, looksRight, press, sees } from "./cluster.js";
 
 const cluster = new Cluster();
 const { urls } = cluster;
@@ -150,6 +150,47 @@ test("schedule a job, run it and read its output", async () => {
   await hasState(page, "succeeded");
   await follow(page, /Index 0/);
   await sees(page, "42-rows");
+});
+
+/** @type {(id: string, jobs: string[], on?: string, cmd?: string) => object} */
+const job = (id, jobs, on = "success", cmd = "true") => ({ id, task: { cmd }, after: { jobs, on } });
+
+test("watch jobs run in their graph", async () => {
+  await cluster.apply([
+    job("extract", []), job("orders", ["extract"]), job("prices", ["extract"], "success", "false"),
+    job("alert", ["prices"], "failure"), job("publish", ["extract", "orders", "prices"]),
+  ]);
+  await page.goto(`${urls.master}/ui/jobs`);
+  await follow(page, "Dependencies");
+  await cluster.run("job", "run", "extract");
+  const lefts = [];
+  for (const name of ["extract: succeeded", "prices: failed", "alert: succeeded"]) {
+    lefts.push((await page.getByRole("link", { name }).boundingBox())?.x ?? NaN);
+  }
+  assert.ok(lefts[0] < lefts[1] && lefts[1] < lefts[2], String(lefts));
+  await follow(page, "prices: failed");
+  assert.equal(await page.locator(".graph [aria-current] .name").textContent(), "prices");
+  assert.equal(await page.locator(".edge").count(), 6);
+  assert.equal(await page.locator(".edge.bad").textContent(), "alert runs after a failure of prices");
+  await looksRight(page, "job-graph");
+});
+
+test("a large graph is cut, and the search finds the rest", async () => {
+  /** @type {(id: string, ...parents: string[]) => Promise<void>} */
+  async function put(id, ...parents) {
+    const options = { method: "PUT", headers: { "Content-Type": "application/json" }, body: JSON.stringify(job(id, parents)) };
+    assert.ok((await fetch(`${urls.batch}/v1/batch/jobs/${id}`, options)).ok);
+  }
+  for (const root of ["wide-a", "wide-b", "wide-c", "wide-d"]) {
+    await put(root);
+    await Promise.all(Array.from({ length: 110 }, (_, at) => put(`${root}-${at}`, root)));
+  }
+  await page.goto(`${urls.batch}/ui/jobs/graph?q=wide`);
+  await sees(page, "111 more jobs are left out");
+  assert.equal(await page.locator(".graph a").count(), 300);
+  await page.getByLabel("Search jobs").fill("wide-d-99");
+  await follow(page, "wide-d-99: never run");
+  await sees(page, "These are the 100 jobs nearest to wide-d-99.");
 });
 
 test("drain an agent and reactivate it", async () => {
