@@ -71,6 +71,8 @@ impl Containerizer {
         // Until the launcher has opened them, their numbers must not be reused.
         let _ = live.started().await;
         drop(theirs);
+        // Closing a terminal ends its shell, whose background jobs could then no longer be found.
+        let kept_open = Vec::from_iter(outputs.iter().map(|(source, _)| source.try_clone()));
         let copy = async {
             join_all(outputs.into_iter().map(|(source, stream)| {
                 streams::read_output_until(live.end.wait(), source, stream, &end.output)
@@ -85,6 +87,7 @@ impl Containerizer {
             never = streams::write_input(Some(stdin), end.input, end.resize) => match never {},
         }
         self.kill_command(id.clone()).await;
+        drop(kept_open);
         if let Ok(exit) = live.end.wait().await {
             let _ = end.exit.send(exit.status);
         }
