@@ -11,6 +11,7 @@ mod containerizers;
 mod dev;
 mod doctor;
 mod file_limit;
+mod gateway;
 mod log_file;
 mod log_line;
 mod mesos_flags;
@@ -66,6 +67,8 @@ enum Verb {
     Marathon(Box<access::FrameworkLine<meros_marathon::Flags>>),
     /// Run the batch framework: jobs, also through the APIs of Chronos and Metronome
     Batch(Box<access::FrameworkLine<meros_batch::Flags>>),
+    /// Run a gateway, which passes requests for domains to apps; list the gateways
+    Gateway(Box<meros_gateway::Flags>),
     /// Check this host: what won't work, and how to fix it
     Doctor(doctor::Flags),
     /// List, save or choose the clusters that commands go to
@@ -230,6 +233,9 @@ fn main() -> ExitCode {
                     .map_err(|it| it.to_string())
             };
             role::run(flags, Ok(None), &notes, plugins, run)
+        }
+        Verb::Gateway(flags) => {
+            role::run(*flags, Ok(None), &notes, || Ok(Plugins::default()), gateway::run)
         }
         Verb::Doctor(flags) => doctor::run(&flags),
         Verb::Context(flags) => context::run(flags),

@@ -10,7 +10,7 @@ use meros_proto::spelling::closest;
 
 const PREFIX: &str = "MEROS_";
 
-const ROLES: [&str; 4] = ["master", "agent", "marathon", "batch"];
+const ROLES: [&str; 5] = ["master", "agent", "marathon", "batch", "gateway"];
 
 /// Variables that belong to no flag: the log's filter, and the mark of a task, which a role may be.
 const WITHOUT_FLAG: [&str; 2] = ["LOG", "CONTAINER"];
@@ -157,8 +157,9 @@ impl<'a> Role<'a> {
 }
 
 fn begins(name: &str, beginnings: &[&str]) -> bool {
-    // Of another flag than `--access`.
+    // Of other flags than `--access`.
     name != "ACCESS_CONTROL_ALLOW_ORIGIN"
+        && !name.starts_with("ACCESS_LOG")
         && beginnings.iter().any(|beginning| name.starts_with(beginning))
 }
 

@@ -215,6 +215,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-batch",
             "meros-agent",
             "meros-docker",
+            "meros-gateway",
             "meros-vault",
             "meros-marathon",
             "meros-master",
