@@ -1,6 +1,6 @@
 //! The roles of `meros dev`, started in order and stopped in reverse order.
 
-use std::error::Error;
+use std::fmt::Display;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
@@ -33,6 +33,8 @@ pub(super) struct Plan {
     master_port: u16,
     marathon_port: u16,
     batch_port: Option<u16>,
+    /// For HTTP and HTTPS.
+    gateway_ports: [u16; 2],
     /// Those that the agents have beside the built-in one.
     container_runtimes: Vec<Arc<dyn RuntimeFactory>>,
     /// More words of Marathon's command line.
@@ -51,7 +53,13 @@ impl Plan {
     ) -> Result<Self, Failure> {
         let master_port = ports::choose("master", flags.master_port, 5050)?;
         let marathon_port = ports::choose("marathon", flags.marathon_port, 8080)?;
-        let requested = flags.batch_port.or(flags.master_port.filter(|port| *port == 0));
+        let any = flags.master_port.filter(|port| *port == 0);
+        // Not 80 and 443, which need root, and which apps such as marathon-lb may ask for.
+        let gateway_ports = [
+            ports::choose_number("gateway", flags.gateway_port.or(any), 8880)?,
+            ports::choose_number("gateway-tls", flags.gateway_tls_port.or(any), 8443)?,
+        ];
+        let requested = flags.batch_port.or(any);
         let batch_port = (!flags.no_batch)
             .then(|| ports::choose("batch", requested, meros_batch::PORT))
             .transpose()?;
@@ -80,6 +88,7 @@ impl Plan {
             master_port,
             marathon_port,
             batch_port,
+            gateway_ports,
             container_runtimes,
             marathon_words: flags.marathon.words,
             plugins_dir,
@@ -103,9 +112,10 @@ pub(super) struct Cluster {
     pub(super) master: SocketAddr,
     pub(super) marathon: SocketAddr,
     pub(super) batch: Option<SocketAddr>,
+    pub(super) gateway_ports: [u16; 2],
     /// The addresses of the agents, in order.
     pub(super) agents: Vec<SocketAddr>,
-    /// The frameworks, then the agents, then the master.
+    /// The frameworks and the gateway, then the agents, then the master.
     groups: Vec<Group>,
 }
 
@@ -122,6 +132,7 @@ impl Cluster {
             master: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0),
             marathon: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0),
             batch: None,
+            gateway_ports: plan.gateway_ports,
             agents: Vec::new(),
             groups: Vec::new(),
         };
@@ -160,7 +171,7 @@ impl Cluster {
                 .await?;
             self.batch = Some(bound.address);
         }
-        Ok(())
+        start_gateway(plan, self.master, &mut self.groups[0]).await
     }
 
     /// Waits until a role ends by itself, which is always a failure.
@@ -198,7 +209,7 @@ impl Group {
     }
 
     /// Starts a role, and waits until it listens.
-    async fn start<C, B: Send + 'static, E: Error, R>(
+    async fn start<C, B: Send + 'static, E: Display, R>(
         &mut self,
         name: String,
         config: C,
@@ -347,6 +358,23 @@ async fn start_marathon(
     Ok(bound.address)
 }
 
+async fn start_gateway(plan: &Plan, master: SocketAddr, group: &mut Group) -> Result<(), Failure> {
+    let flags = flags::<meros_gateway::Flags>(&[
+        ("--master", master.to_string()),
+        ("--ip", "127.0.0.1".to_owned()),
+        ("--hostname", "127.0.0.1".to_owned()),
+        ("--http-port", plan.gateway_ports[0].to_string()),
+        ("--https-port", plan.gateway_ports[1].to_string()),
+        ("--status-address", "127.0.0.1:0".to_owned()),
+        ("--group", "*".to_owned()),
+        ("--threads", "1".to_owned()),
+        ("--work-dir", text(&plan.work_dir.join("gateway"))),
+    ])?;
+    let config = meros_gateway::Config::try_from(flags).map_err(not_started)?;
+    let run = |config, _, stop, ready| meros_gateway::run(config, stop, ready);
+    group.start("gateway".to_owned(), config, Plugins::default(), run).await.map(drop)
+}
+
 fn framework_flags(
     plan: &Plan,
     master: SocketAddr,
@@ -386,6 +414,6 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-fn not_started(error: impl std::fmt::Display) -> Failure {
+fn not_started(error: impl Display) -> Failure {
     Failure::new(error.to_string())
 }

@@ -49,6 +49,12 @@ pub(crate) struct Flags {
     /// Don't start the batch framework
     #[arg(long, conflicts_with = "batch_port")]
     no_batch: bool,
+    /// Port of the gateway for HTTP, which opens once an app has a domain [default: 8880, or the next free one]
+    #[arg(long, value_name = "PORT")]
+    gateway_port: Option<u16>,
+    /// The same for HTTPS [default: 8443, or the next free one]
+    #[arg(long, value_name = "PORT")]
+    gateway_tls_port: Option<u16>,
     /// Run the programs in its folders `task`, `secrets` and `admission` as plugins
     #[arg(long, env = "MEROS_PLUGINS_DIR", value_name = "DIR")]
     plugins_dir: Option<PathBuf>,

@@ -29,6 +29,20 @@ pub(super) fn choose(role: &str, requested: Option<u16>, default: u16) -> Result
     Ok(port)
 }
 
+/// As [`choose`], but never 0: for a role that opens its port later.
+pub(super) fn choose_number(
+    role: &str,
+    requested: Option<u16>,
+    default: u16,
+) -> Result<u16, Failure> {
+    match choose(role, requested, default)? {
+        0 => TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .and_then(|it| Ok(it.local_addr()?.port()))
+            .map_err(|error| Failure::new(format!("find a port for the {role}: {error}"))),
+        port => Ok(port),
+    }
+}
+
 /// The ports that people publish apps on, as far as they are free: `80-80,8000-8079`.
 ///
 /// Marathon gives them out when no other is left, so each must be one that a task can listen on.

@@ -16,6 +16,8 @@ pub(super) fn addresses(cluster: &Cluster, networks: &str) {
     if let Some(batch) = cluster.batch {
         outln!("batch     http://{batch}");
     }
+    let [http, https] = cluster.gateway_ports;
+    outln!("gateway   ports {http} and {https}, for apps with a --domain");
     outln!("networks  {networks}\n");
 }
 
