@@ -72,6 +72,12 @@ pub(super) struct Options {
     /// Run no agent, and so no tasks
     #[arg(long, help_heading = SERVERS)]
     pub(super) no_agent: bool,
+    /// Run no gateway, and so leave ports 80 and 443 alone
+    #[arg(long, help_heading = SERVERS)]
+    pub(super) no_gateway: bool,
+    /// Add a gateway to a server that was converted or set up without one
+    #[arg(long, conflicts_with = "no_gateway", help_heading = SERVERS)]
+    pub(super) gateway: bool,
     /// Further names and addresses for the server's certificate
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = parse_server_name, help_heading = SERVERS)]
     pub(super) tls_names: Vec<String>,
@@ -109,6 +115,9 @@ pub(super) struct Options {
     /// Of `meros batch`
     #[arg(long, value_name = "NAME=VALUE", allow_hyphen_values = true, help_heading = FURTHER)]
     pub(super) batch_flag: Vec<String>,
+    /// Of `meros gateway`, such as trusted-proxies=10.0.0.0/24
+    #[arg(long, value_name = "NAME=VALUE", allow_hyphen_values = true, help_heading = FURTHER)]
+    pub(super) gateway_flag: Vec<String>,
 }
 
 impl Options {

@@ -14,6 +14,7 @@ mod leave;
 mod admin;
 mod contexts;
 mod env_file;
+mod gateway;
 mod host;
 mod plan;
 mod role;

@@ -1,4 +1,4 @@
-//! The four roles, and their settings as variables.
+//! The roles, and their settings as variables.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,6 +16,7 @@ pub(super) enum Role {
     Agent,
     Marathon,
     Batch,
+    Gateway,
 }
 
 /// Variables of a role's process. The methods take their names without `MEROS_`.
@@ -23,7 +24,8 @@ pub(super) enum Role {
 pub(super) struct Settings(pub(super) BTreeMap<String, String>);
 
 impl Role {
-    pub(super) const ALL: [Self; 4] = [Self::Master, Self::Agent, Self::Marathon, Self::Batch];
+    pub(super) const ALL: [Self; 5] =
+        [Self::Master, Self::Agent, Self::Marathon, Self::Batch, Self::Gateway];
 
     /// Its command, and the name of its files.
     pub(super) fn name(self) -> &'static str {
@@ -32,6 +34,7 @@ impl Role {
             Self::Agent => "agent",
             Self::Marathon => "marathon",
             Self::Batch => "batch",
+            Self::Gateway => "gateway",
         }
     }
 
@@ -56,6 +59,7 @@ impl fmt::Display for Role {
             Self::Agent => "the agent",
             Self::Marathon => "Marathon",
             Self::Batch => "the batch framework",
+            Self::Gateway => "the gateway",
         })
     }
 }
@@ -106,6 +110,10 @@ impl Settings {
 
     /// Where this host reaches the role.
     pub(super) fn local_address(&self, role: Role) -> SocketAddr {
+        if role == Role::Gateway {
+            let named = self.get("STATUS_ADDRESS").and_then(|it| it.parse().ok());
+            return named.unwrap_or((Ipv4Addr::LOCALHOST, self.port(role)).into());
+        }
         let ip = match self.ip("IP") {
             Some(ip) if !ip.is_unspecified() => ip,
             Some(IpAddr::V6(_)) => Ipv6Addr::LOCALHOST.into(),
@@ -120,6 +128,7 @@ impl Settings {
             Role::Agent => 5051,
             Role::Marathon => 8080,
             Role::Batch => host_name::BATCH_PORT,
+            Role::Gateway => 5054,
         })
     }
 

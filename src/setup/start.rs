@@ -26,7 +26,7 @@ use super::plan::{self, Found, Request};
 use super::role::{self, Role, Settings};
 use super::services::{Services, require};
 use super::supervisor::Supervisor;
-use super::{contexts, systemd, users};
+use super::{contexts, gateway, systemd, users};
 
 /// One run of either command.
 struct Start<'a> {
@@ -164,6 +164,8 @@ impl Start<'_> {
         }
         if is_first_run {
             users::create(found[&Role::Agent].ran_as.is_none())?;
+        } else if options.gateway {
+            users::create(false)?;
         }
         options.files().try_for_each(|file| users::require_readable(file))?;
         if let Some(backup) = backup {
@@ -181,7 +183,8 @@ impl Start<'_> {
     /// A host without a certificate tries the token, so that a wrong one leaves nothing behind.
     async fn check_invitation(&self, invitation: &Invitation) -> Result<(), Failure> {
         let mut certified = None;
-        for role in Role::ALL {
+        // The gateway's user must not choose the authority that this command trusts.
+        for role in Role::ALL.into_iter().filter(|it| *it != Role::Gateway) {
             let Some(identity) = host::identity(role)? else { continue };
             if !identity.authorities().any(|it| it == invitation.token.authority) {
                 return Err(Failure::new(format!(
@@ -421,8 +424,11 @@ async fn take_lead_with_password(admin: &Admin, address: &str) -> Result<(), Fai
     require(done.status.success(), String::from_utf8_lossy(&done.stderr).trim())
 }
 
-/// Gives an agent or a framework the tokens that it lacks.
+/// Gives a role beside the master the tokens that it lacks.
 async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
+    if role == Role::Gateway {
+        return gateway::equip(admin).await;
+    }
     let is_invited = host::own_settings(role)?.get(role.join_variable()).is_some();
     if !is_invited || host::identity(role)?.is_none() {
         let tokens = admin.join_tokens().await?;
@@ -459,7 +465,7 @@ fn token_name(holder: &str, address: IpAddr) -> String {
     format!("{holder}-{address}").replace(['.', ':'], "-").trim_end_matches('-').to_owned()
 }
 
-/// Succeeds if an agent or a framework works.
+/// Succeeds if a role beside the master works.
 async fn check(role: Role, admin: Option<&Admin>) -> Result<(), Failure> {
     let settings = host::settings(role)?;
     let identity = host::identity(role)?.ok_or_else(|| Failure::new("it has no certificate"))?;
@@ -467,6 +473,9 @@ async fn check(role: Role, admin: Option<&Admin>) -> Result<(), Failure> {
     TcpStream::connect(address)
         .await
         .map_err(|error| Failure::new(format!("{address}: {error}")))?;
+    if role == Role::Gateway {
+        return Ok(());
+    }
     if role.is_framework() {
         let Some(admin) = admin else { return Ok(()) };
         let name = settings.get("FRAMEWORK_NAME").unwrap_or(role.name());

@@ -3,7 +3,7 @@
 //! | signal | effect |
 //! | --- | --- |
 //! | TERM, INT | stops the roles; tasks keep running. The roles also stop if the supervisor is killed |
-//! | HUP | is passed on to the roles that reload files |
+//! | HUP | is passed on to the roles that reload files, and replaces the gateway without closing its ports |
 //! | USR1 | is passed on to the agent, which ends its tasks and leaves |
 //! | USR2 | restarts the roles that another `meros init` or `join` has marked |
 
@@ -20,6 +20,7 @@ use meros_cli::{Failure, errln};
 use nix::unistd;
 use rustix::fs::Mode;
 use rustix::process::{self, Pid, Signal};
+use rustix::thread::{self, CapabilitySet, CapabilitySets};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
@@ -90,13 +91,11 @@ fn pid_file() -> PathBuf {
 /// The role does this itself, so that its user needs no access to the program's folder.
 pub(crate) fn enter_if_supervised() -> Result<(), String> {
     let Ok(supervisor) = env::var(SUPERVISOR) else { return Ok(()) };
-    if env::args().nth(1).as_deref() != Some(Role::Agent.name()) {
-        let user = users::service_user().map_err(|it| it.to_string())?;
-        let changed = unistd::setgroups(&[user.gid]).and_then(|()| unistd::setgid(user.gid));
-        changed
-            .and_then(|()| unistd::setuid(user.uid))
-            .map_err(|it| format!("become {}: {it}", user.name))?;
-        rustix::thread::set_no_new_privs(true).map_err(|it| it.to_string())?;
+    let verb = env::args().nth(1).unwrap_or_default();
+    let role = Role::ALL.into_iter().find(|it| it.name() == verb).unwrap_or(Role::Master);
+    if role != Role::Agent {
+        let user = users::of_role(role).map_err(|it| it.to_string())?;
+        drop_root(role, &user).map_err(|it| format!("become {}: {it}", user.name))?;
         process::umask(Mode::from_raw_mode(0o077));
     }
     // After the change of the user, which would clear it.
@@ -105,6 +104,21 @@ pub(crate) fn enter_if_supervised() -> Result<(), String> {
         true => Ok(()),
         false => Err("the supervisor has ended".to_owned()),
     }
+}
+
+/// The gateway keeps the right to open ports below 1024.
+fn drop_root(role: Role, user: &unistd::User) -> std::io::Result<()> {
+    thread::set_keep_capabilities(role == Role::Gateway)?;
+    unistd::setgroups(&[user.gid])?;
+    unistd::setgid(user.gid)?;
+    unistd::setuid(user.uid)?;
+    let kept = thread::capabilities(None)?.permitted & CapabilitySet::NET_BIND_SERVICE;
+    let inheritable = CapabilitySet::empty();
+    thread::set_capabilities(
+        None,
+        CapabilitySets { effective: kept, permitted: kept, inheritable },
+    )?;
+    Ok(thread::set_no_new_privs(true)?)
 }
 
 impl Supervisor {
@@ -215,6 +229,8 @@ impl Process {
                 self.stop().await;
                 let _ = done.send(());
             }
+            // The old process ends by itself when the new one has its sockets, and otherwise with the supervisor.
+            Order::Reload if self.role == Role::Gateway && self.child.is_some() => self.spawn(),
             // A role without files to reload would end.
             Order::Reload if self.catches(Signal::HUP) => self.signal(Signal::HUP),
             Order::Reload => {}
@@ -299,7 +315,7 @@ impl Process {
 fn command(program: &Path, role: Role) -> Result<Command, Failure> {
     let settings = host::settings(role)?;
     if role != Role::Agent {
-        users::give_work_dir(&settings.work_dir(role))?;
+        users::give_work_dir(role, &settings.work_dir(role))?;
     }
     let mut command = role_command(program, role)?;
     // Ctrl-C reaches only the supervisor, which stops the roles in order.

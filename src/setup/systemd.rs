@@ -18,11 +18,12 @@ macro_rules! units {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("../packaging/systemd/", $name)))),*] };
 }
 
-const UNITS: [(&str, &str); 6] = units![
+const UNITS: [(&str, &str); 7] = units![
     "meros-master.service",
     "meros-agent.service",
     "meros-marathon.service",
     "meros-batch.service",
+    "meros-gateway.service",
     "tasks-of-meros.service",
     "tasks.slice"
 ];
@@ -137,7 +138,7 @@ pub(super) fn unit(role: Role) -> String {
 }
 
 fn own_units() -> impl Iterator<Item = (PathBuf, &'static str)> {
-    let drop_ins = [Role::Master, Role::Marathon, Role::Batch].map(|role| {
+    let drop_ins = [Role::Master, Role::Marathon, Role::Batch, Role::Gateway].map(|role| {
         (
             format!("{}.d/unprivileged.conf", unit(role)),
             include_str!("../packaging/systemd/unprivileged.conf"),

@@ -10,8 +10,11 @@ use meros_cli::Failure;
 use nix::unistd::{Uid, User};
 
 use super::host::{ETC, at};
+use super::role::Role;
 
-/// Runs all roles but the agent.
+/// Runs the gateway, which faces the internet and must not read a master's keys.
+const GATEWAY_USER: &str = "meros-gateway";
+/// Runs the master and the frameworks.
 pub(super) const SERVICE_USER: &str = "meros";
 /// Runs the tasks that name no user.
 pub(super) const TASK_USER: &str = "meros-task";
@@ -24,16 +27,22 @@ pub(super) fn create(with_ids: bool) -> Result<(), Failure> {
     script.args(with_ids.then_some("ids")).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     match script.stdout(io::stderr()).status().map_err(at("/bin/sh"))?.success() {
         true => Ok(()),
-        false => {
-            Err(Failure::new(format!("can't create the users {SERVICE_USER} and {TASK_USER}"))
-                .hint("install useradd, or create them as system users"))
-        }
+        false => Err(Failure::new(format!(
+            "can't create the users {SERVICE_USER}, {GATEWAY_USER} and {TASK_USER}"
+        ))
+        .hint("install useradd, or create them as system users")),
     }
 }
 
 pub(super) fn service_user() -> Result<User, Failure> {
-    let user = User::from_name(SERVICE_USER).ok().flatten();
-    user.ok_or_else(|| Failure::new(format!("there is no user {SERVICE_USER}")))
+    of_role(Role::Master)
+}
+
+/// For all roles but the agent.
+pub(super) fn of_role(role: Role) -> Result<User, Failure> {
+    let name = if role == Role::Gateway { GATEWAY_USER } else { SERVICE_USER };
+    let user = User::from_name(name).ok().flatten();
+    user.ok_or_else(|| Failure::new(format!("there is no user {name}")))
 }
 
 /// The name of the user who owns `path`.
@@ -61,9 +70,9 @@ pub(super) fn require_readable(path: &str) -> Result<(), Failure> {
     }
 }
 
-/// Creates a work directory for the roles' user, or hands one over, as systemd's `StateDirectory=` does.
-pub(super) fn give_work_dir(path: &Path) -> Result<(), Failure> {
-    let user = service_user()?;
+/// Creates a work directory for a role's user, or hands one over, as systemd's `StateDirectory=` does.
+pub(super) fn give_work_dir(role: Role, path: &Path) -> Result<(), Failure> {
+    let user = of_role(role)?;
     let give = || {
         fs::create_dir_all(path)?;
         let path = path.canonicalize()?;

@@ -115,7 +115,9 @@ class Setup(Hosts):
         answers = one.run("; ".join(f"{status} {url} || :" for url in urls)).split()
         self.assertEqual(answers, ["401", "401", "000", *["401"] * 4, *["400"] * 4])
         owners = {role: one.run(f"awk '/^Uid/ {{ print $2 }}' /proc/{pid}/status") for role, pid in one.children(SETUP).items()}
-        self.assertEqual(owners, dict.fromkeys(("master", "marathon", "batch"), one.run("id -u meros")) | {"agent": "0\n"})
+        others = {"agent": "0\n", "gateway": one.run("id -u meros-gateway")}
+        self.assertEqual(owners, dict.fromkeys(("master", "marathon", "batch"), one.run("id -u meros")) | others)
+        self.assertNotIn("meros1.", two.run(f"cat /proc/{two.children(SETUP)['gateway']}/environ"))
         for wrong in ("--plain-address 10.0.0.77:5080", "--agent-flag resources=cpus:two"):
             self.assert_refused(one, f"init {wrong}", "can't start.*earlier settings")
         self.assertEqual(one.run(f"{status} http://127.0.0.1:5080/state"), "401 ")

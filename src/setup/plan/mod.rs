@@ -52,7 +52,13 @@ pub(super) fn plan(
     request: &Request<'_>,
     found: &BTreeMap<Role, Found>,
 ) -> Result<BTreeMap<Role, Settings>, Failure> {
-    let roles = roles(request, found)?;
+    let mut roles = roles(request, found)?;
+    if request.options.gateway && !roles.contains(&Role::Gateway) {
+        if !roles.contains(&Role::Master) {
+            return Err(Failure::new("--gateway needs a server with a master"));
+        }
+        roles.push(Role::Gateway);
+    }
     let address = address(request, &roles, found)?;
     let is_server = roles.contains(&Role::Master);
     let mut all = BTreeMap::new();
@@ -87,6 +93,8 @@ fn roles(request: &Request<'_>, found: &BTreeMap<Role, Found>) -> Result<Vec<Rol
     let those =
         |is: fn(&Found) -> bool| Vec::from_iter(Role::ALL.into_iter().filter(|it| is(&found[it])));
     let (set_up, ran) = (those(|it| it.own.is_some()), those(|it| it.ran_as.is_some()));
+    // A gateway that was started by hand makes no server.
+    let ran = Vec::from_iter(ran.into_iter().filter(|it| *it != Role::Gateway));
     let has = if set_up.is_empty() { ran } else { set_up.clone() };
     let serves = has.iter().any(|role| *role != Role::Agent);
     let master = &found[&Role::Master];
@@ -112,10 +120,12 @@ fn roles(request: &Request<'_>, found: &BTreeMap<Role, Found>) -> Result<Vec<Rol
             refuse("has the master of another cluster")
         }
         _ if request.options.no_agent && has.contains(&Role::Agent) => refuse("has an agent"),
+        _ if request.options.no_gateway && has.contains(&Role::Gateway) => refuse("has a gateway"),
         _ if serves => Ok(has),
         _ => Ok(Role::ALL
             .into_iter()
             .filter(|it| *it != Role::Agent || !request.options.no_agent)
+            .filter(|it| *it != Role::Gateway || !request.options.no_gateway)
             .collect()),
     }
 }
@@ -158,8 +168,9 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
             prefer("PORT", if role == Role::Marathon { &MARATHON_PORT } else { &BATCH_PORT });
         }
     }
-    own.set("ACCESS", "cluster");
     match role {
+        // It has no API.
+        Role::Gateway => return own,
         Role::Master => own.set("TLS", "require"),
         Role::Agent => {
             own.set("AGENT_TLS", "require");
@@ -167,13 +178,16 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
         }
         Role::Marathon | Role::Batch => own.set("API_TLS", "require"),
     }
+    own.set("ACCESS", "cluster");
     own
 }
 
 /// Has the role listen on all addresses, and be known by `address`: other hosts may not resolve this one's name.
 fn place(own: &mut Settings, role: Role, found: &Found, address: IpAddr) {
-    own.set("IP", if address.is_ipv4() { "0.0.0.0" } else { "::" });
-    if !role.is_framework() {
+    if role != Role::Gateway {
+        own.set("IP", if address.is_ipv4() { "0.0.0.0" } else { "::" });
+    }
+    if matches!(role, Role::Master | Role::Agent) {
         own.set("ADVERTISE_IP", address);
     }
     let is_named = match found.operators.get("HOSTNAME") {
@@ -242,6 +256,7 @@ fn given(options: &Options, role: Role) -> Result<Vec<(String, String)>, Failure
         Role::Agent => (vec![("HOSTNAME", options.hostname.clone())], &options.agent_flag),
         Role::Marathon => (Vec::new(), &options.marathon_flag),
         Role::Batch => (Vec::new(), &options.batch_flag),
+        Role::Gateway => (Vec::new(), &options.gateway_flag),
     };
     let named = named.into_iter().filter_map(|(name, value)| Some(Ok((name.to_owned(), value?))));
     let flags = flags.iter().map(|flag| {

@@ -56,12 +56,13 @@ fn setting(host: &Host, role: Role, name: &str) -> Option<String> {
 
 #[test]
 fn the_token_and_the_past_choose_the_roles() {
-    use Role::{Agent, Batch, Marathon, Master};
+    use Role::{Agent, Batch, Gateway, Marathon, Master};
     for (ran, line, roles) in [
-        (&[][..], "init", &[Master, Agent, Marathon, Batch][..]),
-        (&[], "master --no-agent", &[Master, Marathon, Batch]),
+        (&[][..], "init", &[Master, Agent, Marathon, Batch, Gateway][..]),
+        (&[], "master --no-agent --no-gateway", &[Master, Marathon, Batch]),
         (&[], "agent", &[Agent]),
         (&[Master, Marathon], "init", &[Master, Marathon]),
+        (&[Master], "init --gateway", &[Master, Gateway]),
         (&[Marathon], "master", &[Marathon]),
         (&[Agent], "agent", &[Agent]),
     ] {
@@ -69,7 +70,11 @@ fn the_token_and_the_past_choose_the_roles() {
         let found = Vec::from_iter(Role::ALL.into_iter().filter(|it| host[it].own.is_some()));
         assert_eq!(found, roles, "{ran:?} {line}");
         for role in found {
-            assert_eq!(setting(&host, role, "ACCESS").as_deref(), Some("cluster"));
+            if role == Gateway {
+                assert_eq!(setting(&host, role, "JOIN"), None);
+            } else {
+                assert_eq!(setting(&host, role, "ACCESS").as_deref(), Some("cluster"));
+            }
             assert_eq!(setting(&host, role, "HOSTNAME").as_deref(), Some("10.0.0.1"));
         }
     }
@@ -144,6 +149,8 @@ fn what_would_harm_the_host_or_have_no_effect_is_refused() {
         (&server, "init --no-agent", "has an agent"),
         (&server, "init --advertise 10.0.0.2", "knows this host as 10.0.0.1"),
         (&host(PACKAGE, &Role::ALL, false), "master", "the master of another cluster"),
+        (&server, "init --no-gateway", "has a gateway"),
+        (&new, "agent --gateway", "needs a server"),
         (&new, "agent --no-agent", "needs the token for servers"),
         (&new, "agent --tls-names a", "tls-names is for the master"),
         (&new, "init --network-pool 10.9.0.1/16", "begins at 10.9.0.0/16"),
