@@ -1,6 +1,7 @@
 //! Volumes and deletions by the work directory that they concern, so that a change wakes only its agents.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use meros_objects::kinds::volume::{Status, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
@@ -90,23 +91,56 @@ fn disks_of(object: &Object) -> BTreeMap<String, Option<Held>> {
     status.agent.map(|it| (it.disk, held(None))).into_iter().chain(claims).collect()
 }
 
-/// `keys` are those of `disk` in the index.
-pub(super) fn duties(table: &Table, disk: &str, keys: &[Key], now: Timestamp) -> Duties {
+/// The duties that one agent has for each object. A change of one volume parses no other.
+#[derive(Default)]
+pub(super) struct KnownDuties(HashMap<Key, (Arc<Object>, Duties)>);
+
+impl KnownDuties {
+    pub(super) fn is_current(&self, object: &Arc<Object>) -> bool {
+        self.0.get(&object.key).is_some_and(|it| Arc::ptr_eq(&it.0, object))
+    }
+
+    /// `objects` are all that concern `disk`.
+    pub(super) fn update(
+        &mut self,
+        objects: Vec<Arc<Object>>,
+        disk: &str,
+        now: Timestamp,
+    ) -> Duties {
+        let (mut before, mut all) = (std::mem::take(&mut self.0), Duties::default());
+        for object in objects {
+            // A retired copy becomes a deletion with time.
+            let kept = before.remove_entry(&object.key).filter(|(_, (known, duties))| {
+                Arc::ptr_eq(known, &object) && duties.retired.is_empty()
+            });
+            let (key, own) = match kept {
+                Some((key, (_, duties))) => (key, duties),
+                None => (object.key.clone(), duties_for(&object, disk, now)),
+            };
+            all.claims.extend_from_slice(&own.claims);
+            all.moves.extend_from_slice(&own.moves);
+            all.retired.extend_from_slice(&own.retired);
+            all.deletions.extend_from_slice(&own.deletions);
+            self.0.insert(key, (object, own));
+        }
+        all
+    }
+}
+
+fn duties_for(object: &Object, disk: &str, now: Timestamp) -> Duties {
     let mut duties = Duties::default();
-    for object in keys.iter().filter_map(|key| table.get(key)) {
-        let after = object.spec().and_then(|it: VolumeDeletion| Timestamp::parse(&it.after?));
-        let list = match after.is_some_and(|it| now < it) {
-            true => &mut duties.retired,
-            false => &mut duties.deletions,
-        };
-        list.extend(deletion(object).map(|it| it.1));
-        let status = object.volume_status();
-        if let Some(claim) = status.claim_of(disk) {
-            duties.claims.push(Claim { volume: Some(described(object)), number: claim.number });
-        }
-        if status.agent.as_ref().is_some_and(|it| it.disk == disk) {
-            duties.moves.extend(move_of(object, &status));
-        }
+    let after = object.spec().and_then(|it: VolumeDeletion| Timestamp::parse(&it.after?));
+    let list = match after.is_some_and(|it| now < it) {
+        true => &mut duties.retired,
+        false => &mut duties.deletions,
+    };
+    list.extend(deletion(object).map(|it| it.1));
+    let status = object.volume_status();
+    if let Some(claim) = status.claim_of(disk) {
+        duties.claims.push(Claim { volume: Some(described(object)), number: claim.number });
+    }
+    if status.agent.as_ref().is_some_and(|it| it.disk == disk) {
+        duties.moves.extend(move_of(object, &status));
     }
     duties
 }

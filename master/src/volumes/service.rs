@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
 use super::csi;
-use super::duties::{Index, duties};
+use super::duties::{Index, KnownDuties};
 use super::{claims, moves};
 use crate::agents::known::{authenticate, is_known};
 use crate::api::Api;
@@ -70,12 +70,14 @@ impl volumes_server::Volumes for VolumeService {
         let mut changes = self.index().join(&agent.disk, &agent.id);
         self.objects().catch_up().await.map_err(status_of)?;
         // The first duties say that the agent may claim.
-        self.hand_over(&agent).await?;
+        let known = KnownDuties::default();
+        self.hand_over(&agent, &known).await?;
         changes.mark_changed();
         let (own, networks) = (self.clone(), Arc::clone(&self.api.networks));
-        let all = stream::unfold((own, agent, changes), async |(own, agent, mut changes)| {
-            let next = own.next_duties(&agent, &mut changes).await?;
-            Some((next, (own, agent, changes)))
+        let state = (own, agent, changes, known);
+        let all = stream::unfold(state, async |(own, agent, mut changes, mut known)| {
+            let next = own.next_duties(&agent, &mut changes, &mut known).await?;
+            Some((next, (own, agent, changes, known)))
         });
         Ok(Response::new(Box::pin(all.take_until(async move { networks.ended().await }))))
     }
@@ -183,33 +185,40 @@ impl VolumeService {
         &self,
         agent: &Home,
         changes: &mut watch::Receiver<()>,
+        known: &mut KnownDuties,
     ) -> Option<Result<Duties, Status>> {
         timeout(KEEP_ALIVE, changes.changed()).await.unwrap_or(Ok(())).ok()?;
         // The index may not have had all objects when the agent joined.
-        Some(self.hand_over(agent).await.map(|()| {
-            let keys = self.index().keys_of(&agent.disk);
-            // A deletion that becomes due is sent with the next keep-alive.
-            let now = Clock::start().now().wall;
-            self.objects().read(|it| duties(&it.table, &agent.disk, &keys, now))
-        }))
+        // A deletion that becomes due is sent with the next keep-alive.
+        let objects = self.hand_over(agent, known).await;
+        Some(objects.map(|it| known.update(it, &agent.disk, Clock::start().now().wall)))
     }
 
-    /// Usually the agent has all volumes of its work directory already.
-    async fn hand_over(&self, agent: &Home) -> Result<(), Status> {
-        let is_stale = |object: &Arc<Object>| {
+    /// Returns the objects of the agent's work directory once all name its id. Usually they do already.
+    async fn hand_over(
+        &self,
+        agent: &Home,
+        known: &KnownDuties,
+    ) -> Result<Vec<Arc<Object>>, Status> {
+        let is_stale = |object: &Object| {
             let mut status = object.volume_status();
             status.hand_over(agent);
             status != object.volume_status()
         };
-        let mut keys = self.index().keys_of(&agent.disk);
-        self.objects().read(|it| keys.retain(|key| it.table.get(key).is_some_and(is_stale)));
-        for key in keys {
+        let keys = self.index().keys_of(&agent.disk);
+        let read = || {
+            self.objects()
+                .read(|it| Vec::from_iter(keys.iter().filter_map(|key| it.table.get(key).cloned())))
+        };
+        let all = read();
+        let stale = Vec::from_iter(all.iter().filter(|it| !known.is_current(it) && is_stale(it)));
+        for object in &stale {
             let change = self
                 .objects()
-                .change(|it| Ok(claims::update(it, &key, |status| status.hand_over(agent))));
+                .change(|it| Ok(claims::update(it, &object.key, |status| status.hand_over(agent))));
             change.await.map_err(status_of)?;
         }
-        Ok(())
+        Ok(if stale.is_empty() { all } else { read() })
     }
 
     async fn follow_objects(&self) {
