@@ -19,8 +19,9 @@ impl Volumes {
         let Some(DaemonVolume::Directory(path)) = daemon.find_volume(name).await? else {
             return Ok(None);
         };
-        let all = self.folder.run(|it| Ok(it.records())).await?;
-        Ok((!all.iter().any(|it| it.is_adopted && it.name == name)).then_some(path))
+        let name = name.to_owned();
+        let all = self.folder.run(move |it| Ok(it.records_named(&name))).await?;
+        Ok((!all.iter().any(|it| it.is_adopted)).then_some(path))
     }
 
     /// Binds the volume `name` to this agent and to the daemon's data, as its first container in Docker would.

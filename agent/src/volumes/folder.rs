@@ -11,6 +11,7 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use meros_images::tree;
@@ -21,10 +22,16 @@ use meros_volume_link as link;
 use meros_volumes::Volume;
 use serde::{Deserialize, Serialize};
 
+use crate::containerizer::lock;
+
 const RECORD: &str = "volume.json";
 
 #[derive(Debug, Clone)]
-pub(super) struct Folder(pub(super) PathBuf);
+pub(super) struct Folder {
+    pub(super) path: PathBuf,
+    /// By id, for the records that were read. An id never gets another name.
+    names: Arc<Mutex<HashMap<String, String>>>,
+}
 
 /// A volume's namespace and name.
 pub(super) type Name = (String, String);
@@ -87,18 +94,22 @@ impl Record {
 }
 
 impl Folder {
+    pub(super) fn at(path: PathBuf) -> Self {
+        Self { path, names: Arc::default() }
+    }
+
     pub(super) fn key(&self) -> io::Result<Option<Vec<u8>>> {
-        unless_missing(fs::read(self.0.join("key")))
+        unless_missing(fs::read(self.path.join("key")))
     }
 
     /// Makes the folder and its key.
     pub(super) fn create(&self) -> io::Result<Vec<u8>> {
         for part in ["volumes", "mounts", "containers"] {
-            private::make_folder(&self.0.join(part))?;
+            private::make_folder(&self.path.join(part))?;
         }
         let key = crate::random::seed();
-        whole_file::sync_folder(&self.0)?;
-        whole_file::replace(&self.0.join("key"), &key, 0o600).map(|()| key.into())
+        whole_file::sync_folder(&self.path)?;
+        whole_file::replace(&self.path.join("key"), &key, 0o600).map(|()| key.into())
     }
 
     pub(super) fn data(&self, id: &str) -> PathBuf {
@@ -106,7 +117,7 @@ impl Folder {
     }
 
     pub(super) fn mount_point(&self, id: &str) -> PathBuf {
-        self.0.join("mounts").join(id)
+        self.path.join("mounts").join(id)
     }
 
     pub(super) fn read(&self, id: &str) -> io::Result<Option<Record>> {
@@ -118,7 +129,22 @@ impl Folder {
 
     /// Without those that can't be read: their own use fails.
     pub(super) fn records(&self) -> Vec<Record> {
-        names_in(&self.0.join("volumes")).filter_map(|id| self.read(&id).ok()?).collect()
+        names_in(&self.path.join("volumes")).filter_map(|id| self.read(&id).ok()?).collect()
+    }
+
+    /// Those with this name, in any namespace. Reads no other record twice.
+    pub(super) fn records_named(&self, name: &str) -> Vec<Record> {
+        let mut names = lock(&self.names);
+        let (mut before, mut found) = (std::mem::take(&mut *names), Vec::new());
+        for id in names_in(&self.path.join("volumes")) {
+            if let Some(other) = before.remove(&id).filter(|it| it != name) {
+                names.insert(id, other);
+            } else if let Ok(Some(record)) = self.read(&id) {
+                names.insert(id, record.name.clone());
+                found.extend(Some(record).filter(|it| it.name == name));
+            }
+        }
+        found
     }
 
     pub(super) fn write(&self, record: &Record) -> io::Result<()> {
@@ -155,7 +181,7 @@ impl Folder {
             let stored = fs::read(self.of_container(&container)).unwrap_or_default();
             Some((container, serde_json::from_slice(&stored).unwrap_or_default()))
         };
-        names_in(&self.0.join("containers")).filter_map(read).collect()
+        names_in(&self.path.join("containers")).filter_map(read).collect()
     }
 
     /// Not synced: no container outlives the kernel's cache.
@@ -178,17 +204,17 @@ impl Folder {
     }
 
     fn of(&self, id: &str) -> PathBuf {
-        self.0.join("volumes").join(id)
+        self.path.join("volumes").join(id)
     }
 
     fn of_container(&self, id: &ContainerId) -> PathBuf {
-        self.0.join("containers").join(format!("{id}.json"))
+        self.path.join("containers").join(format!("{id}.json"))
     }
 }
 
 /// The names of the volumes whose data is in this folder.
 pub(crate) fn kept_in(path: PathBuf) -> Vec<String> {
-    let records = Folder(path).records().into_iter();
+    let records = Folder::at(path).records().into_iter();
     records.filter(|it| it.spec.is_directory() && !it.is_adopted).map(|it| it.name).collect()
 }
 

@@ -79,7 +79,7 @@ pub(crate) struct Drivers {
 impl Volumes {
     /// Reads what an earlier agent left. Blocks.
     pub(crate) fn open(path: PathBuf, drivers: Drivers) -> io::Result<Arc<Self>> {
-        let (folder, mut uses, mut slots) = (Folder(path), Uses::default(), HashMap::new());
+        let (folder, mut uses, mut slots) = (Folder::at(path), Uses::default(), HashMap::new());
         let containers = folder.containers();
         for (container, mounts) in &containers {
             uses.add(container, mounts.iter().map(|it| it.volume.clone()).collect());

@@ -59,6 +59,6 @@ impl Volumes {
     }
 
     fn of_backups(&self, name: &str) -> PathBuf {
-        self.folder.0.join("backups").join(name)
+        self.folder.path.join("backups").join(name)
     }
 }

@@ -22,7 +22,7 @@ struct Stage(Folder);
 
 impl Drop for Stage {
     fn drop(&mut self) {
-        let path = self.0.0.clone();
+        let path = self.0.path.clone();
         // After a failure, the next agent sweeps it.
         tokio::task::spawn_blocking(move || tree::remove(&path));
     }
@@ -38,8 +38,8 @@ impl Volumes {
     ) -> Result<(), String> {
         let record = Record::of(&link::Volume { id, namespace, name, spec: "{}".to_owned() })?;
         let id = record.id.clone();
-        let stage = Stage(Folder(self.of_backups("restores").join(&*RUN).join(&id)));
-        let entries = stage.0.0.join("entries");
+        let stage = Stage(Folder::at(self.of_backups("restores").join(&*RUN).join(&id)));
+        let entries = stage.0.path.join("entries");
         let entries =
             stage.0.run(move |_| private::make_folder(&entries).map(|()| entries)).await?;
         let has_holes = restic.restore(snapshot, &entries).await?;
@@ -50,7 +50,7 @@ impl Volumes {
             if !has_holes {
                 owner::act(|| holes::punch_below(&data))?;
             }
-            Ok(rustix::fs::syncfs(File::open(&stage.0)?)?)
+            Ok(rustix::fs::syncfs(File::open(&stage.path)?)?)
         };
         stage.0.run(complete).await?;
         let [from, to] = [&stage.0, &self.folder].map(|it| it.data(&id).with_file_name(""));

@@ -63,7 +63,8 @@ impl Directory<'_> {
     }
 
     async fn make(&self, creation: &Creation) -> Result<(), String> {
-        let (all, own) = (self.folder.run(|it| Ok(it.records())).await?, self.record.clone());
+        let (name, own) = (self.record.name.clone(), self.record.clone());
+        let all = self.folder.run(move |it| Ok(it.records_named(&name))).await?;
         // Nobody has removed it, so the masters have lost it: they were restored from a backup, for example.
         let forgotten = all.iter().find(|it| {
             it.key() == own.key() && it.spec.is_directory() && !creation.removed.contains(&it.id)
@@ -71,7 +72,7 @@ impl Directory<'_> {
         if let Some(Record { id, .. }) = forgotten.cloned() {
             return self.folder.run(move |it| it.rename(&id, &own.id)).await;
         }
-        let is_taken = all.iter().any(|it| it.is_adopted && it.name == own.name);
+        let is_taken = all.iter().any(|it| it.is_adopted);
         let is_adopted = creation.may_adopt && !is_taken && self.is_in_docker(creation).await?;
         let write = move |folder: &Folder| {
             // Before the record, which says that the volume is complete.
