@@ -25,6 +25,7 @@ PORT = 5050
 TEAMS = {"shop": "6379,8000", "blog": "8001"}
 # The name of `meros init` or `join` on a host, and what it prints when the host works.
 SETUP, READY = "setup", "Ctrl-C stops the roles"
+SERVER = "--foreground --no-agent --master-flag usage-interval=3secs"
 IMAGES = f"--agent-flag containerizers=mesos --agent-flag docker-registry={os.environ['MEROS_TEST_IMAGES']}"
 
 
@@ -67,10 +68,10 @@ class Cluster:
 
     def set_up(self) -> None:
         first = self.servers[0]
-        first.enable(SETUP, f"{MEROS} init --foreground --no-agent")
+        first.enable(SETUP, f"{MEROS} init {SERVER}")
         for_agents, for_servers = join_tokens(wait_until_ready(first))
         for host in self.servers[1:]:
-            host.enable(SETUP, f"{MEROS} join {for_servers} --foreground --no-agent")
+            host.enable(SETUP, f"{MEROS} join {for_servers} {SERVER}")
         for host in self.agents:
             host.enable(SETUP, f"{MEROS} join {for_agents} --foreground {IMAGES}")
         for host in self.hosts:

@@ -71,6 +71,7 @@ class Host:
         self.address = f"10.0.0.{number}"
         self.disk = folder / "disk"
         self.is_reachable = False
+        self.reconnections = 0
         self._cgroups = [it / f"{folder.parent.name}-{self.name}" for it in cgroup_hierarchies()]
         self._services: dict[str, str] = {}
         self._processes: list[subprocess.Popen[bytes]] = []
@@ -142,6 +143,7 @@ class Host:
 
     def reconnect(self) -> None:
         shell(f"ip link set {self.name} master lan")
+        self.reconnections += 1
         self.is_reachable = True
 
     def fill_disk(self) -> None:

@@ -9,9 +9,11 @@ import socket
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from cluster import Cluster, wait_for
+from visitors import ZONE, Visitors, give_certificate
 
 WEB, REDIS, JOB = "/shop/web", "/shop/redis", "shop.tally"
 WEB_PORT, REDIS_PORT = 8000, 6379
@@ -35,6 +37,8 @@ def app(name: str, image: str, port: int, published: int) -> dict:
 
 def deploy(cluster: Cluster) -> None:
     web = app(WEB, "nginx", 80, WEB_PORT) | {"instances": 3, "constraints": [["hostname", "UNIQUE"]]}
+    web["routes"] = [{"domains": [f"www.{ZONE}"]}]
+    give_certificate(cluster)
     redis = app(REDIS, "redis", 6379, REDIS_PORT)
     redis |= {"args": ["redis-server", "--appendonly", "yes", "--appendfsync", "always"]}
     redis["container"]["volumes"] = [
@@ -62,13 +66,14 @@ class Attempt:
 
 
 class Client:
-    """Begins an attempt at a fixed rate, however long earlier ones take. `attempt` gets a new number and may raise."""
+    """Begins an attempt at its rate, however long earlier ones take. `attempt` gets a new number and may raise."""
 
     def __init__(self, rate: float, attempt: Callable[[int], None]) -> None:
+        self.rate = rate
         self.attempts: list[Attempt] = []
         self._stop = threading.Event()
         self._running: list[threading.Thread] = []
-        self._thread = threading.Thread(target=self._run, args=(rate, attempt), daemon=True)
+        self._thread = threading.Thread(target=self._run, args=(attempt,), daemon=True)
         self._thread.start()
 
     def stop(self) -> None:
@@ -101,7 +106,7 @@ class Client:
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.failures(0)[-3:]}") from None
 
-    def _run(self, rate: float, attempt: Callable[[int], None]) -> None:
+    def _run(self, attempt: Callable[[int], None]) -> None:
         def record(number: int) -> None:
             began, failure = time.monotonic(), None
             try:
@@ -111,7 +116,7 @@ class Client:
             self.attempts.append(Attempt(began, failure))
 
         for number in itertools.count():
-            if self._stop.wait(1 / rate):
+            if self._stop.wait(1 / self.rate):
                 return
             thread = threading.Thread(target=record, args=(number,), daemon=True)
             thread.start()
@@ -125,14 +130,16 @@ class Load:
         self._apps: set[str] = set()
         self._runs: set[int] = set()
         self.web = Client(20, self._get_page)
+        self.https = Client(10, Visitors(cluster, f"www.{ZONE}").visit)
         self.redis = Client(10, self._write_value)
         self.marathon = Client(1, self._create_app)
         self.batch = Client(0.5, self._start_run)
         self.clients = {"nginx": self.web, "Redis": self.redis, "Marathon": self.marathon, "batch": self.batch}
+        self.clients["HTTPS"] = self.https
 
     def wait_until_served(self) -> None:
-        for name, client in self.clients.items():
-            client.wait_until_served(name, 2.5 if client is self.batch else 1.5)
+        with ThreadPoolExecutor(len(self.clients)) as pool:
+            list(pool.map(lambda name: self.clients[name].wait_until_served(name, 2.5), self.clients))
 
     def stop(self) -> None:
         for client in self.clients.values():

@@ -15,9 +15,10 @@ import time
 import unittest
 from pathlib import Path
 
-from cluster import PORT, Cluster, kill, wait_for
+from cluster import PORT, SETUP, Cluster, kill, wait_for
 from hosts import Lan
-from load import REDIS, WEB, Load, deploy
+from load import REDIS, WEB, Client, Load, deploy
+from visitors import ZONE, Visitors
 
 # Less than the timeouts of pings and heartbeats, which are 30 s and more.
 QUICKLY = 20
@@ -98,6 +99,7 @@ class Faults(unittest.TestCase):
 
     def assert_stack_undisturbed(self):
         self.assertEqual(self.load.web.failures(self.began), [])
+        self.assertEqual(self.load.https.failures(self.began), [])
         self.assertEqual(self.load.redis.failures(self.began), [])
         self.assertEqual((self.cluster.tasks(WEB), self.cluster.tasks(REDIS)), (self.web, self.redis))
 
@@ -248,8 +250,51 @@ class Faults(unittest.TestCase):
             self.cluster.meros("reactivate", host.address)
         self.cluster.meros("app", "scale", WEB, "3")
         self.recover()
-        self.assertEqual(self.load.web.failures(self.began), [])
+        self.assertEqual(self.load.web.failures(self.began) + self.load.https.failures(self.began), [])
         self.assertEqual(list(self.cluster.tasks(REDIS).values()), [self.database_host])
+
+    def test_a_tenfold_load_fails_no_request_during_scaling_updates_a_drain_and_an_upgrade(self):
+        def meros(line):
+            return self.cluster.meros(*line.split(), user="shop")
+
+        def tasks():
+            return self.cluster.tasks(site)
+
+        site, domain = "/shop/site", f"site.{ZONE}"
+        scaling = "--autoscale 0:3 --autoscale-requests 15 --autoscale-idle 2s --autoscale-down-window 10m"
+        meros(f"app run --name {site} --domain {domain} {scaling} --cpus 0.1 --memory 64m nginx")
+        wait_for("no instance", lambda: not tasks())
+        visitors = Visitors(self.cluster, domain)
+        client = Client(10, visitors.visit)
+        self.addCleanup(client.stop)
+        client.wait_until_served("the first instance")
+        client.rate *= 10
+        wait_for("three instances", lambda: len(tasks()) == 3)
+
+        before = tasks()
+        meros(f"app update {site} --env COLOUR=blue")
+        self.assertEqual((len(tasks()), tasks().keys() & before.keys()), (3, set()))
+        old = {host: host.children(SETUP)["gateway"] for host in self.cluster.servers}
+        for host in old:
+            host.run(f"kill -HUP $(cat /run/{SETUP}.pid)")
+        # nginx runs once on a host, so its replacement needs a host without it.
+        meros(f"app scale {WEB} 2")
+        drained = next(host for host in tasks().values() if host is not self.database_host)
+        self.cluster.meros("drain", drained.address)
+        self.assertNotIn(drained, tasks().values())
+        self.cluster.meros("reactivate", drained.address)
+        meros(f"app scale {WEB} 3")
+        for host, pid in old.items():
+            wait_for("the old gateway's end", lambda host=host, pid=pid: not host.run(f"readlink /proc/{pid}/exe || :"))
+
+        client.rate /= 10
+        meros(f"app update {site} --autoscale-down-window 1s")
+        wait_for("one instance", lambda: len(tasks()) == 1)
+        client.stop()
+        self.assertEqual(client.failures(0) + self.load.https.failures(self.began), [])
+        self.report(f"{len(client.attempts)} requests")
+        meros(f"app remove {site}")
+        self.recover()
 
     def test_full_disks_on_the_leader_and_an_agent_disturb_no_task(self):
         full = (self.cluster.leader(), self.other_agent)
