@@ -36,6 +36,7 @@ mod masters;
 mod namespace;
 mod requests;
 mod role;
+mod routed;
 mod secured;
 
 mod client;
@@ -110,6 +111,8 @@ enum Bench {
     Network(network::Flags),
     /// Moves of a named volume, compared with tar over TLS, and its cost for a start; needs socat
     Volumes(volumes::Flags),
+    /// The first answer of an app at zero instances, and how soon a changed route answers; needs root
+    Routed(routed::Flags),
 }
 
 impl Bench {
@@ -134,6 +137,7 @@ impl Bench {
             Self::Services(_) => "services",
             Self::Network(_) => "network",
             Self::Volumes(_) => "volumes",
+            Self::Routed(_) => "routed",
         }
     }
 }
@@ -178,6 +182,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Registry(flags) => registry::run(&flags, &place, &mut report).await?,
         Bench::Services(flags) => services::run(&flags, &place, &mut report).await?,
         Bench::Network(flags) => network::run(&flags, &place, &mut report).await?,
+        Bench::Routed(flags) => routed::run(&flags, &place, &mut report).await?,
         Bench::Volumes(flags) => volumes::run(&flags, &place, &mut report).await?,
         Bench::Rude(flags) => rude::run(&flags, &place, &mut report).await?,
     }

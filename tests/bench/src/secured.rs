@@ -16,7 +16,12 @@ pub(crate) const TEAM: &str = "team";
 
 /// Starts one master, and gets a token of the cluster's admin.
 pub(crate) async fn start(place: &Place) -> anyhow::Result<Cluster> {
-    let mut cluster = place.master_with(&["--init", "--access", "cluster"]).await?;
+    start_with(place, &[]).await
+}
+
+pub(crate) async fn start_with(place: &Place, flags: &[&str]) -> anyhow::Result<Cluster> {
+    let mut cluster =
+        place.master_with(&[&["--init", "--access", "cluster"], flags].concat()).await?;
     let mut command = Command::new(place.binary());
     command.args(["token", "create", "root", "--policy", "cluster-admin"]);
     command.env("MEROS_MASTER", cluster.address.to_string());
