@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 import unittest
+from collections import Counter
 from pathlib import Path
 
 from cluster import MEROS, PORT, ROOT, SETUP, kill, wait_for
@@ -94,11 +95,18 @@ class Soak(unittest.TestCase):
                 print(f"{began - start:5.0f} s: {step.__name__[5:]}", end=" ", flush=True, file=sys.stderr)
                 print(step() or "", end="", flush=True, file=sys.stderr)
                 kept = self.recover()
-                failed = {name: count for name, client in self.load.clients.items() if (count := len(client.failures(began)))}
-                print(f"; failed: {failed}; kept: {kept}", file=sys.stderr)
+                print(f"; kept: {kept}", file=sys.stderr)
+                self.print_failures(began)
                 self.load.remove_apps()
                 for host in self.spared:
                     self.footprints.sample(host)
+
+    def print_failures(self, since):
+        for name, client in self.load.clients.items():
+            if failures := client.failures(since):
+                first, last = (pick(it.began for it in failures) - since for pick in (min, max))
+                causes = Counter(it.failure[:60] for it in failures).most_common(3)
+                print(f"         {name} failed from {first:.1f} to {last:.1f} s: {causes}", file=sys.stderr)
 
     def recover(self):
         cluster = self.cluster
