@@ -14,6 +14,8 @@ pub struct Entry {
     bytes: Box<[u8]>,
     key_length: u32,
     is_routed: bool,
+    /// The ids of task and framework are only in the key.
+    has_ids_in_key: bool,
     /// Of its agent's id.
     pub(crate) agent: NameHash,
     /// Of all its DNS names, sorted.
@@ -29,7 +31,13 @@ impl Entry {
         let records = records::of(&endpoint);
         let names = BTreeSet::from_iter(records.iter().map(|record| NameHash::of(&record.name)));
         let key = std::mem::take(&mut endpoint.key);
+        let has_ids_in_key = ids_in(&key) == Some((&endpoint.framework_id, &endpoint.id));
+        if has_ids_in_key {
+            endpoint.framework_id.clear();
+            endpoint.id.clear();
+        }
         Self {
+            has_ids_in_key,
             bytes: [key.as_bytes(), &endpoint.encode_to_vec()].concat().into(),
             key_length: key.len() as u32,
             is_routed: endpoint.ports.iter().any(routes::is_routed),
@@ -51,10 +59,18 @@ impl Entry {
 
     /// Decodes it.
     pub fn endpoint(&self) -> Endpoint {
-        let others =
+        let mut others =
             Endpoint::decode(&self.bytes[self.key_length as usize..]).expect("we encoded it");
+        if let Some((framework, task)) = ids_in(self.key()).filter(|_| self.has_ids_in_key) {
+            (others.framework_id, others.id) = (framework.to_owned(), task.to_owned());
+        }
         Endpoint { key: self.key().to_owned(), ..others }
     }
+}
+
+/// Those of the framework and of the task.
+fn ids_in(key: &str) -> Option<(&str, &str)> {
+    key.strip_prefix("task/")?.split_once('/')
 }
 
 impl NameHash {
@@ -62,5 +78,24 @@ impl NameHash {
         let mut hasher = DefaultHasher::new();
         name.hash(&mut hasher);
         Self(hasher.finish() as u32)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::task;
+
+    #[test]
+    fn an_entry_returns_its_endpoint_whether_or_not_the_key_repeats_its_ids() {
+        let lengths =
+            ["task/fw/web.1", "task/fw/web.2", "task/f/w/web1", "other/fw/web1"].map(|key| {
+                let (framework_id, id) = ("fw".to_owned(), "web.1".to_owned());
+                let endpoint = Endpoint { key: key.into(), framework_id, id, ..task(1, 1) };
+                let entry = Entry::new(endpoint.clone());
+                assert_eq!(entry.endpoint(), endpoint);
+                entry.bytes.len()
+            });
+        assert!(lengths[1..].iter().all(|it| *it > lengths[0]), "{lengths:?}");
     }
 }

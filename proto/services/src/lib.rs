@@ -14,6 +14,7 @@ pub mod readiness;
 pub mod task;
 
 mod entry;
+mod index;
 mod table;
 
 pub mod addresses;

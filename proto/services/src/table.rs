@@ -10,12 +10,11 @@ use meros_proto::services::endpoint::Readiness;
 use meros_proto::services::{Endpoint, Filter, Port, Update};
 
 use crate::entry::{Entry, NameHash};
+use crate::index::Index;
 use crate::routes;
 
 /// The most names that one subscriber may watch.
 pub const NAMES_MAX: usize = 8_192;
-
-type Index = BTreeSet<(NameHash, u32)>;
 
 #[derive(Debug, Default)]
 pub struct Table {
@@ -67,7 +66,7 @@ impl Table {
 
     /// Edits the endpoints of an agent and of its tasks. That doesn't confirm them.
     pub fn amend(&mut self, agent: &str, edit: impl Fn(&mut Endpoint)) -> Applied {
-        let entries = positions(&self.by_agent, NameHash::of(agent)).filter_map(|it| self.at(it));
+        let entries = self.by_agent.positions(NameHash::of(agent)).filter_map(|it| self.at(it));
         let endpoints = entries.map(|entry| entry.endpoint()).filter(|it| it.agent_id == agent);
         let edited = Vec::from_iter(endpoints.filter_map(|before| {
             let mut after = before.clone();
@@ -85,7 +84,7 @@ impl Table {
 
     /// The entries that may have a record of this name.
     pub fn named(&self, name: NameHash) -> impl Iterator<Item = &Arc<Entry>> {
-        positions(&self.by_name, name).filter_map(|position| self.at(position))
+        self.by_name.positions(name).filter_map(|position| self.at(position))
     }
 
     /// The entries that a filter selects.
@@ -151,9 +150,9 @@ impl Table {
             self.routed.insert(position);
         }
         let entry = Arc::new(Entry::new(endpoint));
-        self.by_key.insert((NameHash::of(entry.key()), position));
-        self.by_agent.insert((entry.agent, position));
-        self.by_name.extend(entry.names.iter().map(|name| (*name, position)));
+        self.by_key.insert(NameHash::of(entry.key()), position);
+        self.by_agent.insert(entry.agent, position);
+        entry.names.iter().for_each(|name| self.by_name.insert(*name, position));
         self.entries[position as usize] = Some(Arc::clone(&entry));
         Change { before, after: Some(entry) }
     }
@@ -163,26 +162,23 @@ impl Table {
         let entry = self.entries[position as usize].take()?;
         self.vacant.push(position);
         self.routed.remove(&position);
-        self.by_key.remove(&(NameHash::of(key), position));
-        self.by_agent.remove(&(entry.agent, position));
+        self.by_key.remove(NameHash::of(key), position);
+        self.by_agent.remove(entry.agent, position);
         for name in &entry.names {
-            self.by_name.remove(&(*name, position));
+            self.by_name.remove(*name, position);
         }
         Some(Change { before: Some(entry), after: None })
     }
 
     fn position(&self, key: &str) -> Option<u32> {
-        positions(&self.by_key, NameHash::of(key))
+        self.by_key
+            .positions(NameHash::of(key))
             .find(|position| self.at(*position).is_some_and(|entry| entry.key() == key))
     }
 
     fn at(&self, position: u32) -> Option<&Arc<Entry>> {
         self.entries.get(position as usize)?.as_ref()
     }
-}
-
-fn positions(index: &Index, name: NameHash) -> impl Iterator<Item = u32> {
-    index.range((name, 0)..=(name, u32::MAX)).map(|(_, position)| *position)
 }
 
 impl Change {
@@ -233,7 +229,8 @@ mod tests {
         assert_eq!(counts, [2, 0]);
         assert!(table.entries().all(|it| it.endpoint().suspect == (it.key() != "t1")));
         table.apply(Update { settled_agents: vec!["c-S2".into()], ..Update::default() });
-        assert_eq!((keys(&table), table.by_agent.len()), (["t1"].into(), 1));
+        assert_eq!(keys(&table), ["t1"].into());
+        assert_eq!(table.by_agent.positions(NameHash::of("c-S2")).count(), 0);
     }
 
     #[test]
