@@ -32,6 +32,9 @@ pub struct Resource {
     copies: u32,
 }
 
+// A master has several for each task.
+const _: () = assert!(size_of::<Resource>() <= 72);
+
 /// What qualifies an entry. Never equal to the default inside a [`Resource`]: that is `None`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct Traits {

@@ -21,8 +21,10 @@ pub enum Name {
 }
 
 /// A name that is none of the usual ones. Made by [`Name::from`] only.
+///
+/// Unlike `Arc<str>` its pointer is thin, which makes each resource smaller.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct OtherName(Arc<str>);
+pub struct OtherName(Arc<String>);
 
 impl Name {
     /// The name as it is written.
@@ -46,7 +48,7 @@ impl From<&str> for Name {
             "disk" => Self::Disk,
             "gpus" => Self::Gpus,
             "ports" => Self::Ports,
-            other => Self::Other(OtherName(other.into())),
+            other => Self::Other(OtherName(Arc::new(other.to_owned()))),
         }
     }
 }

@@ -5,9 +5,9 @@ use std::fmt;
 use std::ops::{AddAssign, SubAssign};
 use std::sync::Arc;
 
-/// A set of strings.
+/// A set of strings. It is rare, so it is behind a pointer and makes no other value larger.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Set(BTreeSet<Arc<str>>);
+pub struct Set(Arc<BTreeSet<Arc<str>>>);
 
 impl Set {
     /// The empty set.
@@ -17,7 +17,7 @@ impl Set {
 
     /// Puts `item` in. `false` when it was there.
     pub fn insert(&mut self, item: &str) -> bool {
-        self.0.insert(item.into())
+        Arc::make_mut(&mut self.0).insert(item.into())
     }
 
     /// Whether nothing is in it.
@@ -52,27 +52,27 @@ impl Set {
 
     /// The items in both.
     pub fn intersection(&self, other: &Self) -> Self {
-        Self(self.0.intersection(&other.0).cloned().collect())
+        Self(Arc::new(self.0.intersection(&other.0).cloned().collect()))
     }
 }
 
 impl<S: AsRef<str>> FromIterator<S> for Set {
     fn from_iter<I: IntoIterator<Item = S>>(items: I) -> Self {
-        Self(items.into_iter().map(|item| item.as_ref().into()).collect())
+        Self(Arc::new(items.into_iter().map(|item| item.as_ref().into()).collect()))
     }
 }
 
 /// Union.
 impl AddAssign<&Set> for Set {
     fn add_assign(&mut self, other: &Self) {
-        self.0.extend(other.0.iter().cloned());
+        Arc::make_mut(&mut self.0).extend(other.0.iter().cloned());
     }
 }
 
 /// Difference: what isn't there needn't be.
 impl SubAssign<&Set> for Set {
     fn sub_assign(&mut self, other: &Self) {
-        self.0.retain(|item| !other.0.contains(item));
+        Arc::make_mut(&mut self.0).retain(|item| !other.0.contains(item));
     }
 }
 
