@@ -1,7 +1,8 @@
 //! The encoded TaskInfo of a task, which is the largest part of its memory.
 //!
 //! The tasks of an app differ in a few ids and ports. So an earlier one with the same name serves as the *pattern*,
-//! and a task keeps its own bytes compressed against that.
+//! and a task keeps its own bytes compressed against that. Some frameworks give each task its own name, so the first
+//! task of a name tries the latest pattern of any.
 
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -34,9 +35,13 @@ pub struct PackedInfo {
 #[derive(Debug)]
 struct Pattern(Box<[u8]>);
 
-/// The latest pattern for each name, while a task uses it.
+/// Patterns are kept while a task uses them.
 #[derive(Debug, Default)]
-pub(crate) struct Patterns(Vec<Weak<Pattern>>);
+pub(crate) struct Patterns {
+    /// The hash of the last name in each place, and its pattern.
+    by_name: Vec<(u64, Weak<Pattern>)>,
+    latest: Weak<Pattern>,
+}
 
 impl PackedInfo {
     /// Keeps a copy as it is.
@@ -65,11 +70,17 @@ impl Patterns {
         if !PACKED_BYTES.contains(&info.len()) {
             return PackedInfo::plain(info);
         }
-        self.0.resize_with(PATTERNS_MAX, Weak::new);
+        self.by_name.resize_with(PATTERNS_MAX, Default::default);
         let mut hasher = DefaultHasher::new();
         name.hash(&mut hasher);
-        let latest = &mut self.0[usize::from(hasher.finish() as u16) % PATTERNS_MAX];
-        if let Some(pattern) = latest.upgrade().filter(|it| users(&it.0) == users(info)) {
+        let hash = hasher.finish();
+        let (named, own) = &mut self.by_name[usize::from(hash as u16) % PATTERNS_MAX];
+        let is_new = std::mem::replace(named, hash) != hash;
+        if is_new {
+            *own = Weak::new();
+        }
+        let pattern = if is_new { self.latest.upgrade() } else { own.upgrade() };
+        if let Some(pattern) = pattern.filter(|it| users(&it.0) == users(info)) {
             let packed = compress_with_dict(info, &pattern.0);
             if packed.len() < info.len() / 3 {
                 // Copied, because the vector has room for the worst case.
@@ -77,7 +88,8 @@ impl Patterns {
             }
         }
         let plain = PackedInfo::plain(info);
-        *latest = Arc::downgrade(&plain.pattern);
+        *own = Arc::downgrade(&plain.pattern);
+        self.latest = own.clone();
         plain
     }
 }
@@ -122,6 +134,16 @@ mod tests {
             assert_eq!(*packed.unpack(), infos[all.len()]);
             assert_eq!((packed.user(), packed.executor_user()), (Some(users[all.len()]), None));
         }
-        assert!(patterns.0.iter().all(|it| it.strong_count() == 0));
+        assert!(patterns.by_name.iter().all(|it| it.1.strong_count() == 0));
+    }
+
+    #[test]
+    fn a_name_borrows_a_pattern_for_one_task_and_then_gets_its_own() {
+        let mut patterns = Patterns::default();
+        let names = ["a", "b", "c", "c", "c"].into_iter().enumerate();
+        let all = Vec::from_iter(names.map(|(id, name)| patterns.pack(name, &info(id, "ann"))));
+        let is_packed = all.iter().map(|it| it.packed.is_some());
+        assert_eq!(Vec::from_iter(is_packed), [false, true, true, false, true]);
+        assert!(all.iter().enumerate().all(|(id, it)| *it.unpack() == info(id, "ann")));
     }
 }
