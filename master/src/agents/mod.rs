@@ -20,6 +20,7 @@ use meros_proto::caller::Caller;
 use meros_proto::link::agent_link_server::AgentLink;
 use meros_proto::link::{FromAgent, FromMaster, from_agent, from_master};
 use meros_proto::versions::{self, PROTOCOL_MAX, PROTOCOL_MIN};
+use meros_runtime::inbox::{BulkTurn, Refused};
 use meros_runtime::server::Connection;
 use meros_runtime::tls::accept::TlsMode;
 use meros_runtime::tls::enrol::REVOKED;
@@ -83,7 +84,8 @@ impl AgentLink for AgentLinkService {
         let trust = self.api.masters.read_state(|registry| registry.trust());
         let trust = trust.map_err(|error| Status::unavailable(error.to_string()))?;
         let cluster_updates = cluster_updates(self.api.masters.membership(), trust);
-        let beside_core = stream::select(cluster_updates, ReceiverStream::new(values));
+        let beside_core =
+            stream::select(cluster_updates, ReceiverStream::new(values).map(|it| *it));
         let outgoing_messages =
             outgoing_messages(outgoing, grants, beside_core, session.ended.clone());
         self.api.tasks.spawn(session.run(request.into_inner(), delivery).instrument(span));
@@ -232,6 +234,14 @@ impl Session {
                 delivery.take(request).then_some(()).ok_or(SessionError::TooManySecrets)?;
                 continue;
             }
+            // All agents return to a new leader at once. Frameworks must not wait for their tasks to be read.
+            let turn = match &message {
+                from_agent::Message::Register(it) if !it.tasks.is_empty() => {
+                    let turn = self.api.inbox.bulk_turn(it.tasks.len()).await;
+                    Some(turn.map_err(|_| SessionError::Stopping)?)
+                }
+                _ => None,
+            };
             let mut input = incoming::parse(message, self.link, &self.caller)?;
             if let Input::AgentRegister(registration) = &mut input.input {
                 self.check_certificate(registration, &features)?;
@@ -245,7 +255,7 @@ impl Session {
                     registration.spec.runtimes.push(meros_secrets::WITHOUT_SECRETS.to_owned());
                 }
             }
-            self.forward(input).await.map_err(|_| SessionError::Stopping)?;
+            self.forward(input, turn).await.map_err(|_| SessionError::Stopping)?;
         }
         Ok(())
     }
@@ -278,8 +288,15 @@ impl Session {
     }
 
     /// Sends an input to the core. Waits while its queue is full, and so slows the agent down.
-    async fn forward(&self, input: AgentInput) -> Result<(), meros_runtime::inbox::Refused> {
+    async fn forward(
+        &self,
+        input: AgentInput,
+        turn: Option<BulkTurn<'_, Input>>,
+    ) -> Result<(), Refused> {
         self.api.counters.add(input.counter);
+        if let Some(turn) = turn {
+            return turn.send(input.input);
+        }
         // Messages must not be lost or reordered. If the urgent allowance is exhausted, even a
         // terminal update waits for an ordinary place.
         if input.urgent && self.api.inbox.send_urgent(input.input.clone()).is_ok() {

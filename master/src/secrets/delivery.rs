@@ -40,7 +40,8 @@ struct Link {
     /// Nobody on the way can read it.
     is_private: bool,
     turns: Semaphore,
-    answers: mpsc::Sender<FromMaster>,
+    /// Boxed, because each link's channel has room for 32 from the start.
+    answers: mpsc::Sender<Box<FromMaster>>,
 }
 
 impl Delivery {
@@ -48,7 +49,7 @@ impl Delivery {
     pub(crate) fn new(
         grants: Arc<LinkGrants>,
         connection: &Connection,
-    ) -> (Self, mpsc::Receiver<FromMaster>) {
+    ) -> (Self, mpsc::Receiver<Box<FromMaster>>) {
         let (answers, receiver) = mpsc::channel(1);
         let is_private = is_private(connection);
         let link =
@@ -135,7 +136,7 @@ impl Link {
     async fn send(&self, answer: SecretAnswer) {
         let message = Some(from_master::Message::SecretAnswer(answer));
         // If the link is gone, the agent asks again.
-        let _ = self.answers.send(FromMaster { message }).await;
+        let _ = self.answers.send(Box::new(FromMaster { message })).await;
     }
 }
 

@@ -2,13 +2,17 @@
 //!
 //! Ordinary and urgent inputs (kills, acknowledgements, terminal updates) share the queue but have
 //! separate limits. So a flood of launches can't block kills, and no input overtakes another.
+//! Bulky inputs have a third limit, on the items in them, so that others never wait behind much work.
 
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// The items in all bulky inputs that wait. A larger input waits alone.
+const BULK_MAX: u32 = 2_048;
 
 /// The queue's limits.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +55,7 @@ struct Shared<I> {
     filled: Condvar,
     ordinary: Semaphore,
     urgent: Semaphore,
+    bulk: Semaphore,
 }
 
 #[derive(Debug)]
@@ -66,6 +71,25 @@ struct Queue<I> {
 enum Priority {
     Ordinary,
     Urgent,
+    /// With its share of [`BULK_MAX`].
+    Bulk(usize),
+}
+
+/// The place of one bulky input.
+#[derive(Debug)]
+pub struct BulkTurn<'a, I> {
+    inbox: &'a Inbox<I>,
+    permit: SemaphorePermit<'a>,
+}
+
+impl<I> BulkTurn<'_, I> {
+    /// # Errors
+    /// [`Refused::Stopped`]. The input is dropped.
+    pub fn send(self, input: I) -> Result<(), Refused> {
+        let priority = Priority::Bulk(self.permit.num_permits());
+        self.permit.forget();
+        self.inbox.push(priority, input)
+    }
 }
 
 impl<I> Inbox<I> {
@@ -76,6 +100,7 @@ impl<I> Inbox<I> {
                 filled: Condvar::new(),
                 ordinary: Semaphore::new(bounds.ordinary),
                 urgent: Semaphore::new(bounds.urgent),
+                bulk: Semaphore::new(BULK_MAX as usize),
             }),
         }
     }
@@ -104,6 +129,16 @@ impl<I> Inbox<I> {
         let permit = self.shared.ordinary.acquire().await.map_err(|_| Refused::Stopped)?;
         permit.forget();
         self.push(Priority::Ordinary, input)
+    }
+
+    /// Waits for the place of an input with so many items. Build the input afterwards: that is work too.
+    ///
+    /// # Errors
+    /// [`Refused::Stopped`].
+    pub async fn bulk_turn(&self, items: usize) -> Result<BulkTurn<'_, I>, Refused> {
+        let share = u32::try_from(items).unwrap_or(BULK_MAX).clamp(1, BULK_MAX);
+        let permit = self.shared.bulk.acquire_many(share).await.map_err(|_| Refused::Stopped)?;
+        Ok(BulkTurn { inbox: self, permit })
     }
 
     fn admit(&self, room: &Semaphore, priority: Priority, input: I) -> Result<(), Refused> {
@@ -157,14 +192,19 @@ impl<I> Inbox<I> {
             queue.asleep = false;
         }
         let taken = queue.waiting.len().min(most);
-        let mut urgent = 0;
+        let (mut ordinary, mut urgent, mut bulk) = (0, 0, 0);
         for (priority, input) in queue.waiting.drain(..taken) {
-            urgent += usize::from(priority == Priority::Urgent);
+            match priority {
+                Priority::Ordinary => ordinary += 1,
+                Priority::Urgent => urgent += 1,
+                Priority::Bulk(share) => bulk += share,
+            }
             batch.push(input);
         }
         drop(queue);
         self.shared.urgent.add_permits(urgent);
-        self.shared.ordinary.add_permits(taken - urgent);
+        self.shared.ordinary.add_permits(ordinary);
+        self.shared.bulk.add_permits(bulk);
         true
     }
 
@@ -181,6 +221,7 @@ impl<I> Inbox<I> {
     pub(crate) fn close(&self) {
         self.shared.ordinary.close();
         self.shared.urgent.close();
+        self.shared.bulk.close();
         self.lock().closed = true;
         self.shared.filled.notify_all();
     }
@@ -193,6 +234,8 @@ impl<I> Inbox<I> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     fn drained(inbox: &Inbox<u32>) -> Vec<u32> {
@@ -225,6 +268,20 @@ mod tests {
         assert!(inbox.drain(&mut batch, 10, None));
         assert_eq!(batch, [1]);
         assert!(!inbox.drain(&mut batch, 10, None));
+    }
+
+    #[test]
+    fn bulky_inputs_wait_outside_so_that_others_pass_them() {
+        let inbox = Inbox::new(Bounds { ordinary: 1, urgent: 0 });
+        let turn = |items| inbox.bulk_turn(items).now_or_never();
+        drop(turn(usize::MAX).expect("the largest fits alone"));
+        turn(BULK_MAX as usize - 1).expect("unused room is back").unwrap().send(1).unwrap();
+        assert!(turn(2).is_none());
+        inbox.try_send(2).expect("it has its own limit");
+        assert_eq!(drained(&inbox), [1, 2]);
+        turn(BULK_MAX as usize).expect("the core has taken the first").unwrap().send(3).unwrap();
+        inbox.close();
+        assert_eq!(turn(1).map(Result::err), Some(Some(Refused::Stopped)));
     }
 
     #[tokio::test]

@@ -304,7 +304,8 @@ async fn serve_accepted(
         _ if is_plain_port => (Either::Left(stream), Transport::PlainPort(own.port())),
         None => (Either::Left(stream), Transport::Plain),
         Some(security) => {
-            let opening = tokio::time::timeout(HEADERS_TIMEOUT, open(stream, &security));
+            // Boxed, or each connection would keep the room for a handshake until its end.
+            let opening = Box::pin(tokio::time::timeout(HEADERS_TIMEOUT, open(stream, &security)));
             let opened = tokio::select! {
                 opened = opening => opened,
                 () = connection.cut.cancelled() => return,
