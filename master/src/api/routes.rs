@@ -30,12 +30,22 @@ use crate::front::{self, Target};
 use crate::metrics::Counter;
 use crate::usage::routes as usage;
 
+const SCHEDULER: &str = "/api/v1/scheduler";
+
 pub(crate) fn filter(api: Arc<Api>) -> BoxedFilter<(Response,)> {
     request::any().then(move |request| answer(Arc::clone(&api), request)).boxed()
 }
 
 async fn answer(api: Arc<Api>, request: Request) -> Response {
     api.counters.add(Counter::HttpRequests);
+    if canonical(&request.path) == SCHEDULER {
+        return scheduler::answer(&api, request).await;
+    }
+    // Boxed, because the future of each scheduler's call would be as large as this one.
+    Box::pin(answer_other(api, request)).await
+}
+
+async fn answer_other(api: Arc<Api>, request: Request) -> Response {
     if let Some(target) = Target::of(&request.path) {
         return front::to_peer(&api, target, request).await;
     }
@@ -44,7 +54,6 @@ async fn answer(api: Arc<Api>, request: Request) -> Response {
         return answer;
     }
     match canonical(&path) {
-        "/api/v1/scheduler" => scheduler::answer(&api, request).await,
         "/api/v1" => operator::answer(&api, request).await,
         "/ui" | "/sign-in" => pages::answer(api, request).await,
         "/teardown" => teardown::answer(&api, request).await,
@@ -108,7 +117,7 @@ pub(crate) const METRICS: (Action, Object<'static>) =
 /// The endpoints of Mesos that also answer all paths below them.
 const ENDPOINTS: &[&str] = &[
     "/api/v1",
-    "/api/v1/scheduler",
+    SCHEDULER,
     "/create-volumes",
     "/destroy-volumes",
     "/files/browse",
@@ -141,6 +150,10 @@ const ENDPOINTS: &[&str] = &[
 /// Removes the prefix `/master`, the suffix `.json`, trailing slashes, and what follows an endpoint.
 /// Authentication and firewall rules go by the result, too.
 pub(crate) fn canonical(path: &str) -> &str {
+    // Most requests have this path, and each asks several times.
+    if path == SCHEDULER {
+        return path;
+    }
     let path = path.trim_end_matches('/');
     let path = match path.strip_prefix("/master") {
         Some(rest) if rest.starts_with('/') => rest,

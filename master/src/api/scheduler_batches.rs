@@ -27,8 +27,8 @@ pub(super) async fn answer(
 ) -> Option<Result<Response, Rejection>> {
     let kind = request.headers.get(CONTENT_TYPE).filter(|_| request.method == Method::POST)?;
     match kind.to_str().ok()? {
-        recordio::ACKNOWLEDGEMENTS_TYPE => Some(acknowledge_all(api, request).await),
-        recordio::CALLS_TYPE => Some(take_all(api, request).await),
+        recordio::ACKNOWLEDGEMENTS_TYPE => Some(Box::pin(acknowledge_all(api, request)).await),
+        recordio::CALLS_TYPE => Some(Box::pin(take_all(api, request)).await),
         _ => None,
     }
 }

@@ -6,7 +6,9 @@ use std::mem::take;
 use std::sync::Arc;
 
 use meros_master_core::{FrameworkSpec, Snapshot, Task};
-use meros_master_usage::{APPS_MAX, Allocation, App, History, Observation, Owner, Round};
+use meros_master_usage::{
+    APPS_MAX, AgentReport, Allocation, App, History, Observation, Owner, Round,
+};
 use meros_proto::ids::AgentId;
 use meros_proto::resources::Resources;
 use meros_proto::task_state::holds_resources;
@@ -43,7 +45,9 @@ pub(super) struct Survey<'a> {
     last: Option<(AppSource<'a>, Option<usize>)>,
     apps: HashMap<App, usize>,
     sums: Vec<Observation>,
-    agents: HashMap<&'a AgentId, Observation>,
+    /// Places in `of_agents`.
+    agents: HashMap<&'a AgentId, usize>,
+    of_agents: Vec<(Option<Arc<AgentReport>>, Observation)>,
     cluster: Observation,
     watched: TasksByApp,
 }
@@ -62,6 +66,7 @@ impl<'a> Survey<'a> {
             apps: HashMap::new(),
             sums: Vec::new(),
             agents: HashMap::new(),
+            of_agents: Vec::new(),
             cluster: Observation::default(),
             watched: api.usage.watchers.wanted(),
         }
@@ -75,10 +80,11 @@ impl<'a> Survey<'a> {
                 // Tasks are ordered by id, so those of a pod's instance follow each other.
                 let pod = task.executor.as_ref().and_then(|_| instance_of(task));
                 let is_instance = runs && pod.is_none_or(|it| last_pod.replace(it) != Some(it));
-                let report = self.reports.get(&task.agent);
-                let sample = report.map(|it| it.1.task(self.api.usage.key_of(task)).copied());
+                let agent = self.place_of_agent(&task.agent);
+                let report = self.of_agents[agent].0.as_ref();
+                let sample = report.map(|it| it.task(self.api.usage.key_of(task)).copied());
                 let allocated = allocation(&task.resources);
-                self.update(&framework.spec, task, |sum| {
+                self.update(&framework.spec, task, agent, |sum| {
                     sum.instances += u32::from(is_instance);
                     sum.allocated.cpus += allocated.cpus;
                     sum.allocated.mem += allocated.mem;
@@ -104,7 +110,8 @@ impl<'a> Survey<'a> {
             let pod = task.executor.as_ref().filter(|_| instance_of(task).is_some());
             let launch = (&task.framework, pod.map_or(task.id.as_str(), |it| it.as_str()));
             let is_restart = event.is_restart() && counted.insert(launch);
-            self.update(&event.framework, task, |sum| {
+            let agent = self.place_of_agent(&task.agent);
+            self.update(&event.framework, task, agent, |sum| {
                 sum.restarts += u32::from(is_restart);
                 sum.revisions.extend(revision);
             });
@@ -114,13 +121,14 @@ impl<'a> Survey<'a> {
     pub(super) fn finish(mut self, snapshot: &'a Snapshot) -> (Round, TasksByApp) {
         let (mut agents, mut allocated) = (Vec::new(), Allocation::default());
         for agent in &snapshot.agents {
-            let mut sum = self.agents.remove(&agent.id).unwrap_or_default();
+            let at = self.place_of_agent(&agent.id);
+            let (report, mut sum) = take(&mut self.of_agents[at]);
             // With executors, as on the agent's page.
             sum.allocated = allocation(&agent.used);
             allocated.cpus += sum.allocated.cpus;
             allocated.mem += sum.allocated.mem;
-            match self.reports.get(&agent.id) {
-                Some((_, report)) => sum.host = report.host,
+            match report {
+                Some(report) => sum.host = report.host,
                 None => sum.tasks.add_unreported(),
             }
             agents.push((agent.id.to_string(), sum));
@@ -140,10 +148,11 @@ impl<'a> Survey<'a> {
         &mut self,
         framework: &'a FrameworkSpec,
         task: &'a Task,
+        agent: usize,
         change: impl Fn(&mut Observation),
     ) {
         change(&mut self.cluster);
-        change(self.agents.entry(&task.agent).or_default());
+        change(&mut self.of_agents[agent].1);
         let app = safe_app_of(task.id.as_str()).ok_or(&*task.name);
         let source = (&*framework.name, task.role.as_str(), app);
         let known = self.last.filter(|last| last.0 == source).map(|last| last.1);
@@ -153,6 +162,14 @@ impl<'a> Survey<'a> {
             change(sum);
             note_owner(&mut sum.owners, framework, task);
         }
+    }
+
+    fn place_of_agent(&mut self, agent: &'a AgentId) -> usize {
+        *self.agents.entry(agent).or_insert_with(|| {
+            let report = self.reports.remove(agent).map(|it| it.1);
+            self.of_agents.push((report, Observation::default()));
+            self.of_agents.len() - 1
+        })
     }
 
     /// `None`: the task's framework has too many new apps.
