@@ -224,11 +224,10 @@ impl Workers {
         self.slots.iter().any(|slot| is_own(slot) && slot.pid.load(Ordering::SeqCst) == pid)
     }
 
-    /// Whether enough isolated containers wait to occupy the threads for tens of milliseconds.
+    /// Whether enough starts wait to occupy the threads for tens of milliseconds.
     pub(crate) fn has_backlog(&self) -> bool {
         let queue = lock(&self.shared.queue);
-        let isolated = queue.starts.iter().take(BACKLOG).filter(|start| start.setup.is_some());
-        !queue.paused && isolated.count() == BACKLOG
+        !queue.paused && queue.starts.len() >= BACKLOG
     }
 
     /// Whether a job is queued or in progress.
