@@ -23,6 +23,9 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// each further app, up to [`GATHERED_APPS_MAX`]. So a stream of apps shares its offers.
 const GATHER_PER_AGENT: Duration = Duration::from_micros(40);
 const GATHERED_APPS_MAX: usize = 5;
+/// While so many of its launches are under way, the next waits as for that many apps. An update adds an
+/// instance for each one that is up, and all agents would be offered again for a few of them.
+const BUSY_LAUNCHES: u64 = 32;
 
 /// Numbers the changes after which an app may use an offer that it had no use for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -59,17 +62,20 @@ struct Launchable {
 #[derive(Debug)]
 struct Revive {
     at: Mono,
-    has_launched: bool,
+    launches: u64,
     /// The number of apps that have stopped waiting since.
     served: usize,
 }
 
 impl Revive {
     /// When the role may be revived again.
-    fn next(&self, interval: Duration, agents: usize) -> Mono {
-        let pauses = self.served.saturating_sub(1).min(GATHERED_APPS_MAX) * agents;
+    fn next(&self, interval: Duration, agents: usize, under_way: u64) -> Mono {
+        // Launches that have failed count as under way until the tokens are refilled.
+        let is_busy = self.launches.min(under_way) >= BUSY_LAUNCHES;
+        let apps = if is_busy { GATHERED_APPS_MAX } else { self.served.saturating_sub(1) };
+        let pauses = apps.min(GATHERED_APPS_MAX) * agents;
         let gather = GATHER_PER_AGENT * u32::try_from(pauses).unwrap_or(u32::MAX);
-        self.at + if self.has_launched { gather.min(ALL_OFFERS_WAIT / 2) } else { interval }
+        self.at + if self.launches > 0 { gather.min(ALL_OFFERS_WAIT / 2) } else { interval }
     }
 }
 
@@ -82,7 +88,7 @@ impl Demand {
     /// An offer to `role` was used, so the next revive doesn't repeat a futile one.
     pub(crate) fn note_launch(&mut self, role: &str) {
         if let Some(revive) = self.revived.get_mut(role) {
-            revive.has_launched = true;
+            revive.launches += 1;
         }
     }
 
@@ -179,14 +185,14 @@ impl Marathon {
         let demand = &mut self.connection.demand;
         let fresh = std::mem::take(&mut demand.fresh);
         let repeated = std::mem::take(&mut demand.repeated);
-        let mut revive = Vec::new();
+        let (mut revive, under_way) = (Vec::new(), self.queue.launches_under_way());
         for role in &wanted {
             if !fresh.contains(role) && !demand.suppressed.contains(role) {
                 continue;
             }
             let (interval, agents) =
                 (self.config.min_revive_interval, self.placer.offered_agents(role));
-            let next = demand.revived.get(role).map(|last| last.next(interval, agents));
+            let next = demand.revived.get(role).map(|last| last.next(interval, agents, under_way));
             if let Some(next) = next.filter(|next| *next > now.mono) {
                 demand.fresh.insert(role.clone());
                 self.timers.set(Timer::Revive(role.clone()), next);
@@ -195,9 +201,7 @@ impl Marathon {
             if !repeated.contains(role) {
                 self.timers.set(Timer::ReviveAgain(role.clone()), now.mono + AGAIN_AFTER);
             }
-            demand
-                .revived
-                .insert(role.clone(), Revive { at: now.mono, has_launched: false, served: 0 });
+            demand.revived.insert(role.clone(), Revive { at: now.mono, launches: 0, served: 0 });
             demand.suppressed.remove(role);
             revive.push(role.clone());
         }

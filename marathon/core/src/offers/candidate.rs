@@ -24,6 +24,9 @@ use crate::state::Marathon;
 /// instances there. The share is 0 if the master doesn't list its agents.
 type Load = (u32, usize);
 
+/// One instance of each app that takes turns.
+const BUNDLE: usize = super::matching::APPS_IN_TURN_MIN;
+
 /// The offers of one batch.
 #[derive(Default)]
 pub(super) struct Round {
@@ -33,8 +36,8 @@ pub(super) struct Round {
     pub(super) shortages: BTreeMap<(usize, usize), Vec<NoMatch>>,
     /// The agents in the surveys that existed at its start, or have begun since.
     pub(super) surveyed: usize,
-    /// An offer keeps its place in the order of loads until it has been used so often.
-    pub(super) bundle: usize,
+    /// An offer keeps its place in the order of loads until it has been used [`BUNDLE`] times.
+    pub(super) bundles: bool,
     /// A number for each need.
     needs: BTreeMap<ResourceNeeds, usize>,
     loads: Vec<Load>,
@@ -130,7 +133,6 @@ impl Marathon {
             new: (0..offers.len()).filter(|at| offers[*at].compared.is_none()).collect(),
             compared: offers.iter().filter_map(|open| open.compared).min(),
             offers,
-            bundle: 1,
             ..Round::default()
         }
     }
@@ -209,7 +211,7 @@ impl Marathon {
     pub(super) fn note_placed(&self, round: &mut Round, candidate: &mut Candidate, choice: Choice) {
         let Choice { at, mut rank, .. } = choice;
         let (open, agent) = (&round.offers[at], &round.offers[at].offer.agent);
-        if open.uses().is_multiple_of(round.bundle) {
+        if !round.bundles || open.uses().is_multiple_of(BUNDLE) {
             let load = self.load(open);
             round.by_load.remove(&(std::mem::replace(&mut round.loads[at], load), at));
             round.by_load.insert((load, at));

@@ -30,7 +30,7 @@ use crate::state::{Marathon, Out};
 /// How long an offer is refused that was of no use twice. A change of what waits revives it sooner.
 pub(super) const REPEATED_REFUSAL: Duration = Duration::from_hours(1);
 /// At least so many apps take turns together, however large they are.
-const APPS_IN_TURN_MIN: usize = 32;
+pub(super) const APPS_IN_TURN_MIN: usize = 32;
 
 impl Marathon {
     /// Uses or declines all offers of this batch.
@@ -80,9 +80,7 @@ impl Marathon {
             specs.sort_by_key(|it| it.0);
         }
         let (mut round, mut turns, mut wanted) = (self.round_of(offers), VecDeque::new(), 0);
-        if all as u64 > self.config.launch_tokens {
-            round.bundle = APPS_IN_TURN_MIN;
-        }
+        round.bundles = all as u64 > self.config.launch_tokens;
         round.surveyed = self.placer.surveyed_agents();
         for (waiting, (spec, change)) in specs {
             if !self.queue.has_token() {

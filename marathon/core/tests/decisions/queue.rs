@@ -294,3 +294,22 @@ fn offers_that_are_held_up_come_back_in_groups() {
     let (times, counts): (Vec<_>, Vec<_>) = declined.unzip();
     assert_eq!((times, counts.iter().sum::<usize>()), (vec![500, 1_000, 1_500], 599));
 }
+
+#[test]
+fn while_many_launches_are_under_way_new_instances_share_a_revive() {
+    let mut world = World::new(1, 500);
+    world.master.behaviour.sluggish = Duration::from_secs(100_000);
+    world.put(app("/a", 40)).unwrap();
+    world.run_for(Duration::from_millis(1));
+    let revives = world.master.revives;
+    for nth in 0..5 {
+        world.put(app(&format!("/b{nth}"), 1)).unwrap();
+        world.run_for(Duration::from_millis(10));
+    }
+    assert_eq!((world.master.launched.len(), world.master.revives), (40, revives));
+    world.run_for(Duration::from_millis(60));
+    assert_eq!((world.master.launched.len(), world.master.revives), (45, revives + 1));
+    world.put(app("/c", 1)).unwrap();
+    world.run_for(Duration::from_millis(90));
+    assert_eq!(world.master.launched.len(), 46, "only the launches of the last revive count");
+}
