@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use meros_placement::Offer;
 use meros_proto::ids::{AgentId, FrameworkId, OfferId, TaskId};
@@ -24,6 +24,8 @@ use crate::metrics::Metrics;
 const REFUSE: Duration = Duration::from_secs(5);
 /// Calls that may wait to be sent. A launch of everything that fits into all offers fits in here.
 const CALLS_MAX: usize = 65_536;
+/// The least time between two warnings of dropped calls, which come by the thousand.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 /// Tasks in one RECONCILE, far below the limit on a call's size.
 const RECONCILED_MAX: usize = 20_000;
 
@@ -96,6 +98,7 @@ pub struct CallSender {
     pub(crate) not_sent: NotSent,
     /// Claims go to another API.
     pub(crate) claims: tokio::sync::mpsc::Sender<meros_service_core::ClaimWrite>,
+    pub(crate) warned: Option<Instant>,
 }
 
 impl CallSender {
@@ -105,8 +108,10 @@ impl CallSender {
         self.metrics.called(&call);
         let launched: Vec<_> = call.tasks().into_iter().filter_map(id_of).collect();
         let Err(error) = self.send(call) else { return };
-        if error == SendError::Full {
-            warn!("a call was dropped: too many wait for the master");
+        if error == SendError::Full && self.warned.is_none_or(|it| it.elapsed() > WARNING_INTERVAL)
+        {
+            self.warned = Some(Instant::now());
+            warn!("calls are dropped: too many wait for the master");
         } else {
             debug!(%error, "a call was dropped");
         }

@@ -158,6 +158,7 @@ pub(crate) async fn lead<F: Framework>(
         framework,
         not_sent,
         claims,
+        warned: None,
     };
     let master = Arc::new(OperatorClient::new(calls.clone(), config.credential.as_ref()));
     let objects = Objects::new(Arc::clone(&master), F::OPTIONAL_KINDS);
