@@ -120,10 +120,13 @@ impl Agents {
     }
 
     async fn listed(master: &Api, path: &str) -> Result<Vec<Agent>, Failure> {
+        let mut listed = Self::at(master, path).await?;
         let silent = BTreeSet::from_iter(Services::silent_agents(master).await);
-        // The master's list doesn't know who is silent.
-        let path = if silent.is_empty() { path } else { "/slaves" };
-        let mut all = Self::at(master, path).await?.into_all();
+        // The master's filter doesn't know who is silent.
+        if !silent.is_empty() && path != "/slaves" {
+            listed = Self::at(master, "/slaves").await?;
+        }
+        let mut all = listed.into_all();
         for agent in all.iter_mut().filter(|it| {
             matches!(it.state(), State::Active | State::DockerDown) && silent.contains(&it.id)
         }) {
