@@ -118,6 +118,16 @@ async fn check_dead_host(plan: Plan<'_>) {
     let (since, published) = (Instant::now(), (other.address, 8_000).into());
     let [front_took, published_took, uneven_took] = std::thread::scope(|scope| {
         let client = &client;
+        // A third of these connections are sent to the victim first.
+        for _ in 0..24 {
+            scope.spawn(move || {
+                client.enter();
+                let stream =
+                    TcpStream::connect_timeout(&published, PATIENCE).expect("another task");
+                stream.set_read_timeout(Some(PATIENCE)).unwrap();
+                ask_over(&stream).expect("an answer");
+            });
+        }
         [front, published, uneven]
             .map(|address| scope.spawn(move || last_failure(client, address, since)))
             .map(|thread| thread.join().unwrap())

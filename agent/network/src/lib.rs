@@ -20,6 +20,7 @@ mod netlink;
 pub mod order;
 mod table_guard;
 mod tools;
+mod unanswered;
 
 pub use bridge::{Access, Bridge, Endpoint, PortMapping};
 pub use cluster::{Backend, ClusterNetwork, Config, DEFAULT_TUNNEL_PORT, ServiceTable, gateway};
@@ -29,3 +30,4 @@ pub use forwarding::{for_containers, guard_forwarding, release_forwarding, turn_
 pub use hairpin::allow_hairpin;
 pub use table_guard::{Table, TableGuard};
 pub use tools::{forget_udp_flows, run_nft};
+pub use unanswered::Unanswered;

@@ -1,11 +1,11 @@
-//! Removes what ended members leave in the kernel: their links, and the UDP flows that would stay with them.
+//! Removes what ended members leave in the kernel: their links, and the UDP flows and unanswered connections that would stay with them.
 //!
 //! Each removal takes the kernel milliseconds however little there is, so no start waits for it, and what arrives
 //! during a round is removed together in the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use crate::netlink::Netlink;
 use crate::tools::{
     forget_udp_flows, forget_udp_flows_through, forget_udp_flows_to, udp_destinations,
 };
+use crate::unanswered::forget_unanswered;
 
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -89,6 +90,10 @@ fn sweep(leftovers: &Receiver<Leftover>, netlink: &Netlink) {
 
 /// With one call for each service that has flows: if it has lost several members, its other flows move too.
 fn forget_departed(mut departed: Departed) {
+    let members = BTreeSet::from_iter(departed.values().flatten().map(|it| IpAddr::V4(*it)));
+    if !members.is_empty() {
+        forget_unanswered(|backend| members.contains(&backend.ip()));
+    }
     if departed.len() > 1 {
         let used = udp_destinations();
         departed.retain(|service, _| used.contains(service));

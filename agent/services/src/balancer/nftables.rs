@@ -15,7 +15,7 @@ use meros_agent_network::order::{
     BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC, UNSERVED,
 };
 use meros_agent_network::{
-    Opening, Table, for_containers, forget_udp_flows, release_forwarding, run_nft,
+    Opening, Table, Unanswered, for_containers, forget_udp_flows, release_forwarding, run_nft,
     turn_forwarding_on,
 };
 use meros_services::routes::Protocol;
@@ -50,6 +50,7 @@ pub(super) struct Nftables {
     rules: BTreeMap<String, BTreeMap<u32, usize>>,
     changed_chains: BTreeSet<String>,
     status: Status,
+    unanswered: Unanswered,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +79,7 @@ impl Nftables {
             rules: BTreeMap::new(),
             changed_chains: BTreeSet::new(),
             status: Status::Inherited,
+            unanswered: Unanswered::default(),
         }
     }
 
@@ -157,12 +159,15 @@ impl Nftables {
             self.status = self.replace();
         }
         let mut gone = BTreeSet::new();
-        for (destination, old) in before.iter().filter(|it| it.0.protocol == Protocol::Udp) {
+        for (destination, old) in &before {
             let kept = self.pools.get(destination).map(|pool| BTreeSet::from_iter(&pool.slots));
             let old = BTreeSet::from_iter(old.iter().flat_map(|pool| &pool.slots));
-            gone.extend(
-                old.difference(&kept.unwrap_or_default()).map(|it| (destination.port, **it)),
-            );
+            for &&backend in old.difference(&kept.unwrap_or_default()) {
+                match destination.protocol {
+                    Protocol::Udp => _ = gone.insert((destination.port, backend)),
+                    Protocol::Tcp => self.unanswered.forget(backend),
+                }
+            }
         }
         if !gone.is_empty() {
             // Each call reads the kernel's whole table of connections, and the next change must not wait for that.
