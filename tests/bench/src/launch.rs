@@ -14,7 +14,7 @@ use crate::machine;
 use crate::report::{Figure, Must, Report};
 
 /// The least share of the rate of bare exchanges that launches must reach.
-const LIMIT_SHARE: f64 = 0.2;
+const LIMIT_SHARE: f64 = 0.35;
 /// The least share of their rate that they must reach with a secret for each task.
 const SECRET_SHARE: f64 = 0.8;
 

@@ -60,7 +60,7 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
         unit: "B",
         runs: vec![(grown - of_links).max(0.0)],
         limit: vec![json],
-        must: Must::RatioAtMost(3.0),
+        must: Must::RatioAtMost(2.5),
     });
     report.note(format!(
         "state: {} agents, {} tasks; limit: its JSON; the master grew by {:.0} MiB with the links",

@@ -55,7 +55,7 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
         unit: "1/s",
         runs: rates,
         limit: limits,
-        must: Must::RatioAtLeast(0.45),
+        must: Must::RatioAtLeast(0.5),
     });
     report.note(format!("limit: posix_spawn of {PROGRAM}, 2 threads"));
     Ok(())
