@@ -230,7 +230,8 @@ mod tests {
         assert!(table.entries().all(|it| it.endpoint().suspect == (it.key() != "t1")));
         table.apply(Update { settled_agents: vec!["c-S2".into()], ..Update::default() });
         assert_eq!(keys(&table), ["t1"].into());
-        assert_eq!(table.by_agent.positions(NameHash::of("c-S2")).count(), 0);
+        let indexed = ["c-S1", "c-S2"].map(|it| table.by_agent.positions(NameHash::of(it)).count());
+        assert_eq!(indexed, [1, 0]);
     }
 
     #[test]
