@@ -62,12 +62,15 @@ pub(crate) fn forget_udp_flows_through(service: Ipv4Addr, member: Option<Ipv4Add
 
 /// The addresses that UDP clients have asked for. Like the calls above, it reads the kernel's whole table.
 pub(crate) fn udp_destinations() -> BTreeSet<Ipv4Addr> {
-    let listed =
-        Command::new("conntrack").args(["--dump", "-p", "udp"]).stdin(Stdio::null()).output();
-    let listed = listed.map(|it| it.stdout).unwrap_or_default();
     let destination =
         |flow: &str| flow.split(' ').find_map(|it| it.strip_prefix("dst="))?.parse().ok();
-    String::from_utf8_lossy(&listed).lines().filter_map(destination).collect()
+    list_flows(&["-p", "udp"]).lines().filter_map(destination).collect()
+}
+
+/// A line for each tracked connection that passes the `filter`. Empty if the program fails.
+pub(crate) fn list_flows(filter: &[&str]) -> String {
+    let listed = Command::new("conntrack").arg("--dump").args(filter).stdin(Stdio::null()).output();
+    String::from_utf8_lossy(&listed.map(|it| it.stdout).unwrap_or_default()).into_owned()
 }
 
 pub(crate) fn succeeds(command: &mut Command) -> bool {

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use crate::tools::succeeds;
+use crate::tools::{list_flows, succeeds};
 
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// A round reads the kernel's whole table of connections, so the pause is a multiple of its time.
@@ -46,11 +46,7 @@ fn forget_in_rounds(backends: &Receiver<SocketAddr>) {
 
 /// Makes the kernel choose anew for the next SYN of each connection whose backend `is_gone`. Blocks.
 pub(crate) fn forget_unanswered(is_gone: impl Fn(SocketAddr) -> bool) {
-    let listed =
-        Command::new("conntrack").arg("--dump").args(UNANSWERED).stdin(Stdio::null()).output();
-    let listed = listed.map(|it| it.stdout).unwrap_or_default();
-    let backends =
-        BTreeSet::from_iter(String::from_utf8_lossy(&listed).lines().filter_map(backend_of));
+    let backends = BTreeSet::from_iter(list_flows(&UNANSWERED).lines().filter_map(backend_of));
     for backend in backends.into_iter().filter(|it| is_gone(*it)) {
         let from = format!("--reply-src {} --reply-port-src {}", backend.ip(), backend.port());
         succeeds(Command::new("conntrack").arg("--delete").args(UNANSWERED).args(from.split(' ')));
