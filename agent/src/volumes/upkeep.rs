@@ -102,6 +102,7 @@ impl Volumes {
     async fn persist_in(self: Arc<Self>, job: Job) -> Job {
         let is_awaited = matches!(&job, Job::Release(name) if self.leader.is_moving(name));
         let mut pause = if is_awaited { LINGER_IN_MOVE } else { LINGER };
+        let mut has_failed = false;
         loop {
             sleep(pause).await;
             let done = match &job {
@@ -110,8 +111,13 @@ impl Volumes {
             };
             match done {
                 Ok(()) => return job,
+                // An agent that leaves is refused by the leader shortly before it ends.
+                Err(reason) if !has_failed => {
+                    info!(?job, reason, "will repeat a volume's clean-up")
+                }
                 Err(reason) => warn!(?job, reason, "could not clean up after a volume"),
             }
+            has_failed = true;
             pause = (pause * 2).clamp(LINGER, RETRY_MAX);
         }
     }
