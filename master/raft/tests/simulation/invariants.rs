@@ -21,6 +21,8 @@ pub(crate) struct InvariantChecker {
     pub(crate) asked: BTreeMap<u64, (u64, Asked)>,
     /// The results of all calls in the log, whether or not a client received them.
     pub(crate) came_to: BTreeMap<u64, Told>,
+    /// The entry with which each call has changed the rows.
+    changed_at: BTreeMap<u64, u64>,
     acknowledged: BTreeSet<Bytes>,
     pub(crate) reads: u64,
 }
@@ -46,12 +48,18 @@ impl InvariantChecker {
         let said = entry.data.as_deref().and_then(|data| data.try_into().ok());
         let asked = said.and_then(|said| self.asked.get(&u64::from_le_bytes(said)));
         let told = replica.apply(entry, asked);
-        if let (Some((call, _)), Some(told @ Told::Done(_))) = (asked, &told) {
-            self.came_to.entry(*call).or_insert_with(|| told.clone());
+        if let (Some((call, _)), Some((told @ Told::Done(_), has_changed))) = (asked, &told) {
+            let result = self.came_to.entry(*call).or_insert_with(|| told.clone());
+            // The store forgets a commit that changed nothing, so its repetition may change rows.
+            if *has_changed {
+                let index = *self.changed_at.entry(*call).or_insert(entry.index);
+                assert_eq!(index, entry.index, "one call has changed the rows twice");
+                result.clone_from(told);
+            }
         }
         let first = self.replicas.entry(entry.index).or_insert_with(|| replica.clone());
         assert_eq!(first, replica, "the same entry led to different states");
-        told
+        told.map(|(told, _)| told)
     }
 
     /// The state after the entry `index`.

@@ -100,7 +100,7 @@ impl Member {
             store(&mut self.disk, write);
             process.finish(&mut sent, checker);
         }
-        for message in std::mem::take(&mut process.inbox) {
+        for message in process.inbox.drain(..) {
             process.group.step(message).expect("members say what makes sense");
         }
         while let Some(Ready { messages, committed, write, reads }) = process.group.ready() {

@@ -21,19 +21,20 @@ impl Replica {
         Self { applied, state: State::new(Limits::default()), rows: Rows::new() }
     }
 
-    /// Applies the next entry, and returns the client's result; `None`: it is an internal entry of
-    /// Raft.
+    /// Applies the next entry, and returns the client's result and whether it has changed
+    /// anything; `None`: it is an internal entry of Raft.
     pub(crate) fn apply(
         &mut self,
         entry: &Committed,
         asked: Option<&(u64, Asked)>,
-    ) -> Option<Told> {
+    ) -> Option<(Told, bool)> {
         assert_eq!(entry.index, self.applied + 1, "entries are applied one after the other");
         self.applied = entry.index;
         let (call, asked) = asked?;
         let commit = asking::commit((*call).into(), asked).expect("lists are in no log");
         let (told, writes) = rows::apply(&mut self.state, commit);
+        let has_changed = !writes.is_empty();
         rows::write(&mut self.rows, writes);
-        Some(told)
+        Some((told, has_changed))
     }
 }

@@ -50,7 +50,7 @@ pub(crate) struct World {
     now: u64,
     members: BTreeMap<MemberId, Member>,
     /// Messages by arrival time, then in the order in which they were sent.
-    on_the_way: BTreeMap<(u64, u64), Message>,
+    on_the_way: BTreeMap<(u64, u64), Box<Message>>,
     /// Pairs of members between which messages are lost in this direction.
     cut: BTreeSet<(MemberId, MemberId)>,
     /// One message in this many is lost, and one duplicated; 0: none.
@@ -119,7 +119,7 @@ impl World {
             let message = first.remove();
             let to = self.members.get_mut(&message.to).and_then(|member| member.process.as_mut());
             if let Some(process) = to {
-                process.inbox.push_back(message);
+                process.inbox.push_back(*message);
             }
         }
         for id in self.members.keys().copied().collect::<Vec<_>>() {
@@ -165,10 +165,10 @@ impl World {
             }
             return;
         }
-        let copies = 1 + u64::from(self.chance(self.loss));
-        for copy in 0..copies {
+        let copies = 1 + usize::from(self.chance(self.loss));
+        for (copy, message) in (0..).zip(std::iter::repeat_n(Box::new(message), copies)) {
             let at = self.now + self.rng.random_range(1..=self.delay_max);
-            self.on_the_way.insert((at, self.summary.messages * 2 + copy), message.clone());
+            self.on_the_way.insert((at, self.summary.messages * 2 + copy), message);
         }
     }
 
