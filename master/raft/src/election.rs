@@ -41,6 +41,12 @@ impl Group {
     pub(crate) fn restart_leadership(&mut self) {
         let (id, term) = (self.id(), self.term());
         if self.role() == Role::Leader && self.transfer_term == term && !self.is_transferring() {
+            // The only voter wins at once, and the crate panics if a winner has unwritten entries.
+            // It can wait: no other member is elected without its vote.
+            let log = &self.raw.raft.raft_log;
+            if self.raw.raft.prs().is_singleton() && log.persisted < log.last_index() {
+                return;
+            }
             self.raw.raft.become_follower(term, raft::INVALID_ID);
             let mut word = raft::eraftpb::Message::default();
             word.set_msg_type(MessageType::MsgTimeoutNow);

@@ -22,6 +22,10 @@ mod world;
 
 use world::{Summary, World};
 
+/// With the system's allocator a quarter of a run is spent on memory.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let start = number("MEROS_SIM_SEED_START").unwrap_or(0);
@@ -33,17 +37,19 @@ fn committed_entries_are_never_lost_or_changed() {
     let mut summary = Summary::default();
     let seeds = seeds();
     let count = seeds.end - seeds.start;
+    let mut failed = Vec::new();
     for seed in seeds {
-        let ran = std::panic::catch_unwind(|| World::new(seed).run());
-        let one = ran.unwrap_or_else(|_| {
-            panic!(
-                "replay: MEROS_SIM_SEED_START={seed} MEROS_SIM_SEEDS=1 \
-                 cargo test -p meros-master-raft --test simulation"
-            )
-        });
-        summary.add(&one);
+        match std::panic::catch_unwind(|| World::new(seed).run()) {
+            Ok(one) => summary.add(&one),
+            Err(_) => failed.push(seed),
+        }
     }
     println!("{count} seeds: {summary:?}");
+    assert!(
+        failed.is_empty(),
+        "seeds that failed: {failed:?}; replay one: MEROS_SIM_SEED_START=<seed> MEROS_SIM_SEEDS=1 \
+         cargo test -p meros-master-raft --test simulation"
+    );
     // A simulation in which nothing happens proves nothing.
     assert!(summary.acknowledged > 20 * count, "{summary:?}");
     if count >= 100 {
@@ -53,6 +59,16 @@ fn committed_entries_are_never_lost_or_changed() {
             "{summary:?}"
         );
     }
+}
+
+#[test]
+fn a_leader_that_is_left_alone_during_a_transfer_goes_on() {
+    World::new(1_000_783).run();
+}
+
+#[test]
+fn a_repeated_deletion_may_find_a_row_that_the_first_did_not() {
+    World::new(1_006_759).run();
 }
 
 #[test]
