@@ -4,6 +4,8 @@ use meros_draft::json::{items, text};
 use serde_json::Value;
 
 const BLOCKERS_SHOWN: usize = 10;
+/// Marathon keeps the last offers of so many agents for an app.
+const AGENTS_KEPT: u64 = 100;
 
 /// Why the instances of an item of `/v2/queue` wait.
 pub(crate) fn reason(item: &Value) -> Option<String> {
@@ -15,12 +17,16 @@ pub(crate) fn reason(item: &Value) -> Option<String> {
     if items(&item["blockers"]).any(|it| it["reason"] == "secret" || it["reason"] == "space") {
         return Some(format!("{count} {instances} to start"));
     }
+    let is_sample = rejections.into_iter().flatten().any(|it| it["processed"] == AGENTS_KEPT);
     let rejections: Vec<String> =
         rejections.into_iter().flatten().filter_map(|it| rejection(item, it)).collect();
     let why = match rejections.is_empty() {
         // Without the time that is left, which would be a new line each time.
         _ if is_delayed => "after failures, the next try is delayed".to_owned(),
         true => "waiting for offers of agents".to_owned(),
+        false if is_sample => {
+            format!("no agent fits: {}, of the last {AGENTS_KEPT} offered", rejections.join(", "))
+        }
         false => format!("no agent fits: {}", rejections.join(", ")),
     };
     Some(format!("{count} {instances} to start: {why}"))
@@ -83,7 +89,14 @@ mod tests {
             {"reason": "InsufficientCpus", "declined": 0, "processed": 1},
             {"reason": "InsufficientPorts", "declined": 1, "processed": 1},
         ]);
+        let sample = json!([{"reason": "InsufficientCpus", "declined": 100, "processed": 100}]);
         for (item, line) in [
+            (
+                item(1, 0, sample),
+                Some(
+                    "1 instance to start: no agent fits: 100 with too few CPUs, of the last 100 offered",
+                ),
+            ),
             (item(0, 0, json!([])), None),
             (item(1, 0, json!([])), Some("1 instance to start: waiting for offers of agents")),
             (
