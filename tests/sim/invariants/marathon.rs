@@ -234,10 +234,14 @@ fn not_kept(view: &View) -> Option<String> {
             return Some(format!("{} has {counted} of {wanted}", spec.id));
         }
     }
+    // The lower numbers of an ordered app wait for it.
+    let is_awaited_number =
+        |it: &Arc<Instance>| it.number().is_some() && it.goal != Goal::Running && it.task.is_some();
     let stray = view.instances.iter().find(|(app, instances)| {
         !view.root.apps.contains_key(*app)
             && view.deployments_of(app).next().is_none()
             && instances.values().any(|instance| instance.goal == Goal::Running)
+            && !instances.values().any(is_awaited_number)
     });
     stray.map(|(app, _)| format!("{app} is gone and still wanted"))
 }

@@ -144,8 +144,16 @@ impl OrderWatch {
             view.instances_of(app)
                 .any(|it| it.id == task.instance && it.condition().ignores_kills())
         };
+        // A rollback keeps the tasks that were started with its configuration.
+        let is_kept = |task: &Task, target: &RunSpec| {
+            let started = view.versions.get(app).and_then(|all| all.get(&task.version));
+            let now = view.instances_of(app).find(|it| it.id == task.instance);
+            started.is_some_and(|it| !it.config_differs(target))
+                && now.is_some_and(|it| it.spec.version >= target.revision())
+        };
         let goes_before = |task: &Task| match update {
-            Some(target) => task.version < target.revision() || task.number >= target.instances,
+            Some(target) if task.number >= target.instances => true,
+            Some(target) => task.version < target.revision() && !is_kept(task, target),
             None => !is_parallel(&instance.spec) && (target.is_some() || !is_cut_off(task)),
         };
         let (higher, _) =

@@ -93,6 +93,10 @@ impl Marathon {
 
     /// Destroys what is left of a removed app, once no deployment can bring it back.
     pub(crate) fn clean_up(&mut self, now: Now, app: &PathId, out: &mut Out) {
+        // Numbers go on stopping downwards if the removal's deployment was stopped.
+        if self.next_to_remove(app).is_some() && !self.stop_all(now, app, out) {
+            return;
+        }
         self.decommission_all(now, app, out);
         if !self.instances.has_any(app) && self.history.contains_key(app) {
             Arc::make_mut(&mut self.reconciler.rollbacks).remove(app);

@@ -78,7 +78,7 @@ pub(super) enum Step {
 
 impl Situation {
     pub(super) fn steps(&self) -> Vec<Step> {
-        let mut steps = self.update.map(|pace| self.updates(pace)).unwrap_or_default();
+        let mut steps = self.update.map_or_else(|| self.repairs(), |pace| self.updates(pace));
         // Numbers that have had their turn don't wait for others: a quorum may need them to recover.
         for number in 0..self.size {
             match self.state(number) {
@@ -146,6 +146,13 @@ impl Situation {
         let waits = self.ending().is_some() || (may_serve && self.first_missing().is_some());
         let most = if self.stops_in_parallel { usize::MAX } else { usize::from(!waits) };
         (self.wanted..self.size).rev().take(most).map(Step::Remove)
+    }
+
+    /// Without an open update, a stopped number doesn't run again with a revision that never worked.
+    fn repairs(&self) -> Vec<Step> {
+        let broken =
+            self.present().filter(|(_, it)| (it.state, it.age) == (State::Parked, Age::Unproven));
+        broken.map(|(number, _)| Step::Update(number, Revision::Stable)).collect()
     }
 
     /// From the highest number down. Instances that are down cost nothing to replace, but a broken target must not
@@ -228,6 +235,7 @@ mod tests {
             ("up parked", 1, 2, "Start(1, Stable)", "Start(1, Stable)"),
             ("up stopping", 1, 2, "", ""),
             ("down parked -", 3, 3, "Resume(1) Start(2, Stable)", "Resume(1) Start(2, Stable)"),
+            ("up parked:x", 2, 2, "Update(1, Stable) Resume(1)", "Update(1, Stable) Resume(1)"),
             ("up up up", 3, 1, "Remove(2)", "Remove(2) Remove(1)"),
             ("up up stopping", 2, 1, "", "Remove(1)"),
             ("down up", 2, 1, "", "Remove(1)"),
