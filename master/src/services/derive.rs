@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use meros_master_core::{AgentView, Change, FrameworkSpec, FrameworkView, Snapshot, Task};
+use meros_master_core::{AgentView, Change, FrameworkSpec, FrameworkView, Snapshot, Status, Task};
 use meros_proto::ids::{AgentId, FrameworkId, TaskId};
 use meros_proto::services::endpoint::Kind;
 use meros_proto::services::{Endpoint, Update};
@@ -150,10 +150,7 @@ impl Deriver {
         if is_terminal(task.state) {
             self.reports.remove(&key);
         }
-        // The state can be ahead of the status, which has the container's address.
-        let has_status =
-            task.statuses.last().is_some_and(|it| it.state() == TaskState::TaskRunning);
-        if task.state == TaskState::TaskRunning && has_status {
+        if task.state == TaskState::TaskRunning && running_status(task).is_some() {
             self.running.insert(key.clone(), Arc::clone(task));
         } else if self.running.remove(&key).is_none() {
             return;
@@ -218,7 +215,7 @@ impl Deriver {
         };
         let running = RunningTask {
             info: &info,
-            status: &task_status(task.statuses.last()?),
+            status: &task_status(running_status(task)?),
             ports: &task.resources.ports(),
             reported_ready: self.reports.get(key).copied(),
         };
@@ -228,6 +225,12 @@ impl Deriver {
         }
         Some(endpoint)
     }
+}
+
+/// The status that has the container's address. The task's state can be ahead of it. It need not be the last: an
+/// agent that has lost an acknowledgement sends TASK_STARTING again.
+fn running_status(task: &Task) -> Option<&Status> {
+    task.statuses.iter().rfind(|it| it.state() == TaskState::TaskRunning)
 }
 
 fn at(address: SocketAddr) -> Endpoint {
