@@ -109,7 +109,7 @@ pub enum Input {
         /// So much is in one of its directories.
         used_bytes: u64,
     },
-    /// The tasks of these containers are to end as in a drain, since a volume of theirs moves.
+    /// The tasks of these containers are to end as in a drain, since a volume of theirs moves, or has lost its claim.
     Evict(Vec<ContainerId>),
     /// A request for the state.
     View {

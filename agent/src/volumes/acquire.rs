@@ -62,6 +62,7 @@ impl Volumes {
                 seed: opened.is_new.then_some(copies),
             });
         }
+        lock(&self.uses).served.insert(spec.container.clone());
         let container = spec.container.clone();
         let written =
             self.folder.run(move |it| it.write_container(&container, &mounts).map(|()| mounts));

@@ -11,7 +11,7 @@ use meros_volume_link::move_report::Progress;
 use meros_volume_link::volumes_client::VolumesClient;
 use meros_volume_link::{
     Agent, ClaimRequest, Claimed, Confirmation, Duties, KEEP_ALIVE, Move, MoveReport, Target,
-    Ticket, Volume,
+    Ticket, Use, Volume,
 };
 use meros_volumes::Reference;
 use tokio::sync::watch;
@@ -54,6 +54,15 @@ impl Leader {
             async move { client.claim(request).await }
         })
         .await
+    }
+
+    /// Whether the volume exists, and this agent has no claim on it.
+    pub(super) async fn is_unclaimed(&self, name: &Name) -> Result<bool, String> {
+        let checked = self.call(|mut client, agent| {
+            let (namespace, name) = name.clone();
+            async move { client.check_use(Use { agent: Some(agent), namespace, name }).await }
+        });
+        checked.await.map(|it| it.is_unclaimed)
     }
 
     pub(super) async fn depart(&self, ticket: &Ticket) -> Result<Target, String> {

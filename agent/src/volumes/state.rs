@@ -32,6 +32,8 @@ pub(crate) struct Volumes {
 pub(super) struct Uses {
     by_container: HashMap<ContainerId, Vec<Name>>,
     by_volume: HashMap<Name, HashSet<ContainerId>>,
+    /// The containers that have got all their volumes.
+    pub(super) served: HashSet<ContainerId>,
     /// Volumes that have yet to be unmounted.
     pub(super) mounted: HashSet<Name>,
     /// The mounts of the containers of an earlier agent.
@@ -83,6 +85,7 @@ impl Volumes {
         let containers = folder.containers();
         for (container, mounts) in &containers {
             uses.add(container, mounts.iter().map(|it| it.volume.clone()).collect());
+            uses.served.insert(container.clone());
         }
         uses.recovered = containers;
         for record in folder.records() {
@@ -170,6 +173,7 @@ impl Uses {
 
     pub(super) fn remove(&mut self, container: &ContainerId) {
         self.recovered.remove(container);
+        self.served.remove(container);
         for name in self.by_container.remove(container).unwrap_or_default() {
             let Some(users) = self.by_volume.get_mut(&name) else { continue };
             if users.remove(container) && users.is_empty() {
@@ -187,6 +191,15 @@ impl Uses {
         name: &Name,
     ) -> impl Iterator<Item = &ContainerId> + use<'_> {
         self.by_volume.get(name).into_iter().flatten()
+    }
+
+    /// The volumes that are not among `claimed`, each with the containers that have got it.
+    pub(super) fn served_beyond(&self, claimed: &HashSet<Name>) -> Vec<(Name, Vec<ContainerId>)> {
+        let others = self.by_volume.iter().filter(|(name, _)| !claimed.contains(*name));
+        let served = others.map(|(name, all)| {
+            (name.clone(), Vec::from_iter(all.intersection(&self.served).cloned()))
+        });
+        served.filter(|(_, containers)| !containers.is_empty()).collect()
     }
 
     pub(super) fn has_volume(&self, name: &Name) -> bool {

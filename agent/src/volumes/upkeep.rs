@@ -1,5 +1,5 @@
 //! Compares the leader's duties with the containers: releases what none has, and deletes what was removed.
-//! It also stops the tasks of a volume that moves.
+//! It also stops the tasks of a volume that moves, or whose claim has ended.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -45,12 +45,32 @@ impl Volumes {
         tokio::join!(
             self.leader.follow(way, agent),
             self.start_jobs(),
-            self.follow_moves(core),
+            self.follow_moves(&core),
+            self.evict_unclaimed(&core),
             sending
         );
     }
 
-    async fn follow_moves(&self, core: Mailbox) {
+    /// An agent that was removed while it was away returns with tasks whose claims have ended. Another
+    /// agent may have their volumes by now, and nothing keeps a user from moving or removing them.
+    async fn evict_unclaimed(&self, core: &Mailbox) {
+        let mut duties = self.leader.duties.subscribe();
+        while duties.changed().await.is_ok() {
+            let claimed =
+                duties.borrow().claims.iter().flat_map(|it| &it.volume).map(name_of).collect();
+            let doubtful = lock(&self.uses).served_beyond(&claimed);
+            for (name, containers) in doubtful {
+                // Duties lag behind claims, and masters that have lost a volume must not end its tasks.
+                if self.leader.is_unclaimed(&name).await == Ok(true) {
+                    info!(?name, "ending the tasks of a volume whose claim has ended");
+                    // It fails when the agent stops.
+                    let _ = core.send(Input::Evict(containers)).await;
+                }
+            }
+        }
+    }
+
+    async fn follow_moves(&self, core: &Mailbox) {
         let (mut duties, mut retired) = (self.leader.duties.subscribe(), HashSet::new());
         loop {
             // A container that comes later asks the leader, which refuses it.
@@ -113,7 +133,7 @@ impl Volumes {
                 Ok(()) => return job,
                 // An agent that leaves is refused by the leader shortly before it ends.
                 Err(reason) if !has_failed => {
-                    info!(?job, reason, "will repeat a volume's clean-up")
+                    info!(?job, reason, "will repeat a volume's clean-up");
                 }
                 Err(reason) => warn!(?job, reason, "could not clean up after a volume"),
             }

@@ -15,7 +15,7 @@ use meros_runtime::tls::token::Digest;
 use meros_volume_link::volumes_server::{self, VolumesServer};
 use meros_volume_link::{
     Agent, ClaimRequest, Claimed, Confirmation, Confirmed, CsiDrivers, CsiOrders, CsiState,
-    CsiUpdate, Duties, KEEP_ALIVE, Move, MoveReport, Target, Ticket,
+    CsiUpdate, Duties, KEEP_ALIVE, Move, MoveReport, Target, Ticket, Use, UseState,
 };
 use meros_volumes::{Claim, Reference};
 use tokio::sync::watch;
@@ -120,6 +120,15 @@ impl volumes_server::Volumes for VolumeService {
         let (_, agent) = self.admit(&request, agent.as_ref())?;
         let change = self.objects().change(|it| claims::confirm(it, &agent.disk, volume, *step));
         change.await.map(|_| Response::new(Confirmed {})).map_err(status_of)
+    }
+
+    async fn check_use(&self, request: Request<Use>) -> Result<Response<UseState>, Status> {
+        let Use { agent, namespace, name } = request.get_ref();
+        let (_, agent) = self.admit(&request, agent.as_ref())?;
+        self.objects().catch_up().await.map_err(status_of)?;
+        let status = self.objects().read(|it| it.table.volume(namespace, name));
+        let is_unclaimed = status.is_some_and(|it| it.claim_of(&agent.disk).is_none());
+        Ok(Response::new(UseState { is_unclaimed }))
     }
 
     async fn depart(&self, request: Request<Ticket>) -> Result<Response<Target>, Status> {

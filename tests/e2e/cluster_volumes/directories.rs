@@ -191,6 +191,35 @@ async fn a_claim_outlasts_its_leader_and_ends_when_its_agent_is_gone() {
 }
 
 #[tokio::test]
+async fn an_agent_that_was_removed_while_it_was_away_ends_the_tasks_of_its_volumes() {
+    let mut roles = Roles::start(1).await;
+    let master = roles.master.api.clone();
+    let mut scheduler = Scheduler::subscribe(master.address, framework("*")).await;
+    let script = "echo $$ >data/pid; echo ready; exec sleep 600";
+    launch(&mut scheduler, "writer", task(script, "db"), false).await;
+    scheduler.status_of("TASK_RUNNING").await;
+    prints(&roles.home, "writer", "ready").await;
+    let machine =
+        json!([{"hostname": status(&master, "db").await["agent"]["hostname"], "ip": "127.0.0.1"}]);
+    let Role { mut process, .. } = roles.agents.remove(0);
+    process.signal(Signal::KILL);
+    process.ended().await;
+
+    let window = json!({"machine_ids": machine, "unavailability": {"start": {"nanoseconds": 1}}});
+    master.post("/maintenance/schedule", &json!({"windows": [window]})).await.expect(200);
+    master.post("/machine/down", &machine).await.expect(200);
+    scheduler.status_of("TASK_LOST").await;
+    released(&master, "db").await;
+    master.post("/machine/up", &machine).await.expect(200);
+    roles.agents.push(roles.agent(1, &[]).await);
+    scheduler.status_of("TASK_KILLED").await;
+    roles.agents[0].process.logs("whose claim has ended").await;
+    let script = "test -s data/pid && ! grep -q sleep /proc/$(cat data/pid)/cmdline";
+    run(&mut scheduler, "reader", task(script, "db"), "TASK_FINISHED").await;
+    roles.stop_allowing(AWAY).await;
+}
+
+#[tokio::test]
 async fn masters_that_have_lost_a_volume_get_its_data_back() {
     let mut roles = Roles::start(1).await;
     let mut scheduler = Scheduler::subscribe(roles.master.api.address, framework("*")).await;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::Breach;
 use crate::kernel::Kernel;
 use crate::processes::agent::AgentProcess;
-use crate::volumes::{Location, is_removed};
+use crate::volumes::Location;
 
 #[derive(Debug, Default)]
 pub(crate) struct VolumeWatch {
@@ -43,7 +43,7 @@ impl VolumeWatch {
         let mut hosts = BTreeMap::new();
         for agent in agents {
             for (container, user) in &agent.volumes.users {
-                if !agent.launcher.is_alive(container) || is_removed(kernel, user.agent.as_str()) {
+                if !agent.launcher.is_alive(container) || user.is_given_up {
                     continue;
                 }
                 let name = &user.volume;

@@ -29,6 +29,8 @@ pub(crate) struct User {
     pub(crate) volume: String,
     /// In an ordered app.
     pub(crate) number: Option<String>,
+    /// Its agent was removed while it ran, by which an operator says that it doesn't.
+    pub(crate) is_given_up: bool,
     stage: Stage,
 }
 
@@ -54,7 +56,7 @@ impl HostVolumes {
         let (task, agent) = (launch.task.key.clone(), launch.agent.clone());
         self.users.insert(
             launch.container.clone(),
-            User { task, agent, volume, number, stage: Stage::Claiming },
+            User { task, agent, volume, number, is_given_up: false, stage: Stage::Claiming },
         );
         true
     }
@@ -136,8 +138,15 @@ impl AgentProcess {
     fn follow_duties(&mut self, kernel: &mut Kernel, volumes: &mut Volumes, home: &Home) {
         for (name, status) in &mut volumes.statuses {
             status.hand_over(home);
-            let Some(claim) = status.claim_of(&home.disk) else { continue };
             let users = self.volumes.users.iter().filter(|it| it.1.volume == *name);
+            let Some(claim) = status.claim_of(&home.disk) else {
+                let served = users.filter(|it| it.1.mount().is_some());
+                let served = Vec::from_iter(served.map(|it| it.0.clone()));
+                if !served.is_empty() {
+                    self.feed(kernel, Input::Evict(served));
+                }
+                continue;
+            };
             let containers = Vec::from_iter(users.map(|it| it.0.clone()));
             if containers.is_empty() {
                 volumes.releases.push((

@@ -53,6 +53,9 @@ impl World {
         };
         let is_connected =
             |kernel: &Kernel, node| leader.is_some_and(|it| can_talk(kernel, node, it));
+        for user in agents.iter_mut().flat_map(|it| it.volumes.users.values_mut()) {
+            user.is_given_up |= is_removed(kernel, user.agent.as_str());
+        }
         if let Some((rule, how)) = volumes.watch.write(kernel, agents, &mut volumes.disks) {
             kernel.report_violation(rule, how);
         }
@@ -80,7 +83,7 @@ impl World {
         kernel.schedule.at(next, Event::SimulationEvent(SimulationEvent::Volumes));
     }
 
-    /// In the end nothing moves, each claim has a task, and each copy on a host is a volume's.
+    /// In the end nothing moves, each claim has a task, each task has its claim, and each copy on a host is a volume's.
     pub(crate) fn find_unsettled_volume(&self) -> Option<String> {
         let volumes = self.volumes.as_ref()?;
         let is_used = |name: &str| self.agents.iter().any(|it| it.volumes.has(name));
@@ -92,7 +95,14 @@ impl World {
             host.is_some() && volumes.statuses.values().all(|it| it.id != *id)
         };
         let stray = volumes.disks.iter().find(|(at, write)| **write > 0 && is_stray(at));
-        open.map(|it| format!("{it:?}")).or(stray.map(|it| format!("{it:?} is of no volume")))
+        let mut users = self.agents.iter().flat_map(|it| it.volumes.users.values());
+        let unclaimed = users.find(|user| {
+            let claims = volumes.statuses.get(&user.volume).map(|it| &it.claims);
+            claims.is_some_and(|all| all.iter().all(|it| it.agent != user.agent.as_str()))
+        });
+        open.map(|it| format!("{it:?}"))
+            .or(stray.map(|it| format!("{it:?} is of no volume")))
+            .or(unclaimed.map(|it| format!("{it:?} has no claim")))
     }
 }
 
@@ -115,7 +125,7 @@ impl Volumes {
     }
 }
 
-pub(crate) fn is_removed(kernel: &Kernel, agent: &str) -> bool {
+fn is_removed(kernel: &Kernel, agent: &str) -> bool {
     let registry = &kernel.truth.registry;
     let mut known = registry.admitted().keys().chain(registry.unreachable().map(|it| it.0));
     known.all(|it| it.as_str() != agent)
