@@ -107,7 +107,13 @@ impl Subscribers {
     /// Sends the net effect of several updates. Returns the number of recipients.
     pub(super) fn publish(&mut self, applied: Vec<Applied>) -> usize {
         let (mut changes, mut settled) = (BTreeMap::<String, Change>::new(), Vec::new());
+        let mut awaited = Vec::new();
         for one in applied {
+            if !one.awaited_agents.is_empty() {
+                let again = BTreeSet::from_iter(&one.awaited_agents);
+                settled.retain(|it| !again.contains(it));
+            }
+            awaited.extend(one.awaited_agents);
             settled.extend(one.settled_agents);
             for change in one.changes {
                 let Some(key) = change.entries().next().map(|it| it.key().to_owned()) else {
@@ -131,6 +137,11 @@ impl Subscribers {
         }
         for id in self.by_filter.values().flatten().filter(|_| !settled.is_empty()) {
             deliveries.entry(*id).or_default().update.settled_agents.clone_from(&settled);
+        }
+        // A standby passes the table on, and has to tell its new subscribers what that may lack.
+        let copies = self.by_filter.iter().filter(|(filter, _)| filter.all && !awaited.is_empty());
+        for id in copies.flat_map(|(_, ids)| ids) {
+            deliveries.entry(*id).or_default().update.awaited_agents.clone_from(&awaited);
         }
         let count = deliveries.len();
         deliveries.into_iter().for_each(|(id, delivery)| self.deliver(id, delivery));

@@ -34,6 +34,8 @@ pub struct Table {
 #[derive(Debug, Default)]
 pub struct Applied {
     pub changes: Vec<Change>,
+    /// Agents that weren't awaited before.
+    pub awaited_agents: Vec<String>,
     /// Agents that aren't awaited any more.
     pub settled_agents: Vec<String>,
 }
@@ -47,8 +49,14 @@ pub struct Change {
 impl Table {
     pub fn apply(&mut self, update: Update) -> Applied {
         let mut applied = Applied::default();
+        let awaited = update.awaited_agents.iter().filter(|it| !self.awaited.contains_key(*it));
+        applied.awaited_agents = awaited.cloned().collect();
         if update.reset {
             self.reset(&update, &mut applied);
+        } else {
+            // The source removes what it doesn't confirm.
+            let new = applied.awaited_agents.iter().map(|agent| (agent.clone(), BTreeSet::new()));
+            self.awaited.extend(new);
         }
         for endpoint in update.endpoints {
             applied.changes.extend(self.put(endpoint));
