@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_marathon_core::apps::{Ordered, RunSpec, StopHook, UnreachableStrategy, UpgradeStrategy};
+use meros_marathon_core::deployment::ActionKind;
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::reconciler::history::rollback_target;
 use rand::RngExt;
@@ -55,14 +56,28 @@ impl World {
         let Some(view) = self.marathon.look(&self.kernel) else { return };
         for spec in view.root.apps.values() {
             let Some(ordered) = spec.ordered.clone() else { continue };
-            if ordered.partition > 0 || spec.cmd.as_deref() == Some(BROKEN) {
+            let is_broken = |it: &RunSpec| it.cmd.as_deref() == Some(BROKEN);
+            let runs_broken =
+                view.instances_of(&spec.id).any(|it| it.counts() && is_broken(&it.spec));
+            if ordered.partition > 0 || is_broken(spec) || runs_broken {
+                // A suspended app isn't updated, and its broken instances can't run the hook.
+                let before_stop =
+                    ordered.before_stop.clone().filter(|_| spec.instances > 0 || !runs_broken);
                 let repaired = RunSpec {
-                    ordered: Some(Ordered { partition: 0, ..ordered }),
+                    ordered: Some(Ordered { partition: 0, before_stop, ..ordered }),
                     cmd: plain_app(spec.id.as_str()).cmd,
                     rollout: None,
                     ..RunSpec::clone(spec)
                 };
-                self.send(RootChange::PutApps(vec![put(repaired)]), true);
+                // Its update was stopped, and the same definition doesn't replace a deployment that scales.
+                let steps = view.deployments_of(&spec.id).flat_map(|it| &it.plan.steps);
+                let is_updating =
+                    steps.flat_map(|it| &it.actions).any(|it| it.kind == ActionKind::Restart);
+                match repaired == **spec {
+                    true if is_updating => {}
+                    true => self.send(RootChange::RestartApp(spec.id.clone()), true),
+                    false => self.send(RootChange::PutApps(vec![put(repaired)]), true),
+                }
             }
         }
     }

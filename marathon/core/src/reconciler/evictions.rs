@@ -338,10 +338,21 @@ impl Marathon {
         let serving = if revisions.standby(target).is_some() { census.old } else { census.all() };
         let successors = census.successors.iter().filter_map(|id| self.instances.get(id));
         let serving = successors.fold(serving, |sum, it| sum + Tally::of(it));
-        let available = if asks_readiness { serving.up } else { serving.healthy };
+        let count = |it: Tally| if asks_readiness { it.up } else { it.healthy };
+        let available = count(serving).saturating_sub(count(self.beyond_wanted(target, wanted)));
         // Nothing brings back the instances that have given up, so no eviction waits for them.
         let required = target.min_available(wanted.saturating_sub(serving.given_up));
         Availability { available, required, asks_readiness }
+    }
+
+    /// The numbers of a parallel app that scaling stops whatever else is down.
+    fn beyond_wanted(&self, target: &RunSpec, wanted: usize) -> Tally {
+        if !target.ordered.as_ref().is_some_and(|it| it.is_parallel && it.before_stop.is_none()) {
+            return Tally::default();
+        }
+        let all = self.instances.of(&target.id);
+        let beyond = all.filter(|it| it.number().is_some_and(|number| number as usize >= wanted));
+        beyond.fold(Tally::default(), |sum, it| sum + Tally::of(it))
     }
 
     /// The agents that instances of other than global apps have yet to leave.
