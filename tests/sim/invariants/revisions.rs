@@ -180,12 +180,14 @@ impl RevisionWatch {
                 app.revisions.entry(revision(spec)).and_modify(|it| it.has_finished = true);
             }
             let is_settled = app.revisions[&revision(spec)].has_finished || is_approved;
-            // An old instance may come back once it has ended. So do all numbers while one waits to stop.
+            // An old instance may follow one that has yet to end. All numbers come back while one waits to stop.
             let is_surplus = |it: &Arc<Instance>| {
                 it.number() >= Some(spec.instances) && (it.counts() || it.leaving.is_some())
             };
-            let is_ending =
-                |it: &Arc<Instance>| !is_new(it) && (it.leaving.is_some() || it.task.is_some());
+            let is_ending = |it: &Arc<Instance>| {
+                (!is_new(it) && it.leaving.is_some())
+                    || (it.goal != Goal::Running && it.task.is_some())
+            };
             let is_complete = staying(view, &spec.id).count() == wanted
                 && !view.instances_of(&spec.id).any(|it| is_ending(it) || is_surplus(it));
             if is_alone
