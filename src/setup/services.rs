@@ -49,6 +49,14 @@ impl Services {
         Ok(())
     }
 
+    /// Whether the agent has ended because it was removed. Then nothing starts it again.
+    pub(super) fn has_agent_left(&self) -> Result<bool, Failure> {
+        match self {
+            Self::Systemd => systemd::has_ended(Role::Agent),
+            Self::Own(_) | Self::Other(_) => Ok(Mark::Restart(Role::Agent).is_set()),
+        }
+    }
+
     /// Repeats `attempt`, which needs `role`, until it succeeds.
     pub(super) async fn until<T>(
         &self,

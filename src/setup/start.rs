@@ -255,13 +255,17 @@ impl Start<'_> {
         };
         let others = Vec::from_iter(roles.iter().copied().filter(|it| *it != Role::Master));
         for role in &others {
-            if let Some(admin) = &admin {
-                self.until(Role::Master, async || equip(*role, admin).await).await?;
-            }
-            self.services.start(*role).await?;
+            self.start_beside_master(*role, admin.as_ref()).await?;
         }
         for role in &others {
-            self.until(*role, async || check(*role, admin.as_ref()).await).await?;
+            let works = async || {
+                // An agent that was removed a moment ago may have ended since it was found running.
+                if *role == Role::Agent && self.services.has_agent_left()? {
+                    self.start_beside_master(*role, admin.as_ref()).await?;
+                }
+                check(*role, admin.as_ref()).await
+            };
+            self.until(*role, works).await?;
         }
         if let Some(admin) = admin.as_ref().filter(|_| roles.contains(&Role::Master)) {
             self.create_pool(admin).await?;
@@ -273,6 +277,13 @@ impl Start<'_> {
             _ => outln!("This host is a server of the cluster."),
         }
         Ok(())
+    }
+
+    async fn start_beside_master(&self, role: Role, admin: Option<&Admin>) -> Result<(), Failure> {
+        if let Some(admin) = admin {
+            self.until(Role::Master, async || equip(role, admin).await).await?;
+        }
+        self.services.start(role).await
     }
 
     async fn bring_up_master(&self) -> Result<Admin, Failure> {

@@ -108,6 +108,11 @@ pub(super) fn is_active(role: Role) -> Result<bool, Failure> {
     Ok(property(&unit(role), "ActiveState")? == "active")
 }
 
+/// Whether the role has ended without an error.
+pub(super) fn has_ended(role: Role) -> Result<bool, Failure> {
+    Ok(property(&unit(role), "ActiveState")? == "inactive")
+}
+
 /// Has the agent end its tasks and unregister.
 pub(super) fn dismiss_agent() {
     // It fails if the agent has ended already.

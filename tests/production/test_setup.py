@@ -154,8 +154,10 @@ class Setup(Hosts):
         meros(one, "app scale managers 0")
         agents = json.loads(meros(one, "agents --json"))
         [own] = [it["id"] for it in agents if one.address in it["pid"]]
-        meros(one, f"agent remove {own} --yes")
-        wait_for("the agent's end", lambda: "agent" not in one.children(SETUP))
+        # The agent ends only after `init` has found it running.
+        pid = one.children(SETUP)["agent"]
+        one.run(f"kill -STOP {pid}; {MEROS} agent remove {own} --yes")
+        one.start("resume", f"bash -c 'sleep 5; kill -CONT {pid}'")
         meros(one, "init")
         meros(one, "app scale managers 2")
         self.assertEqual(set(tasks(one, "managers").values()), {one.address, self.two.address})
