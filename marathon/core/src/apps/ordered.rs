@@ -22,6 +22,13 @@ pub struct Ordered {
     pub before_stop: Option<StopHook>,
 }
 
+impl Ordered {
+    /// Members of a quorum, which have a hook, leave it one at a time.
+    pub(crate) fn stops_in_parallel(&self) -> bool {
+        self.is_parallel && self.before_stop.is_none()
+    }
+}
+
 /// A command that prepares an instance for its end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopHook {

@@ -16,7 +16,7 @@ use meros_proto::ids::AgentId;
 use meros_proto::time::Now;
 use serde::{Deserialize, Serialize};
 
-use crate::apps::RunSpec;
+use crate::apps::{Ordered, RunSpec};
 use crate::health::{self, Verdict};
 use crate::instances::slots;
 use crate::instances::tally::Tally;
@@ -338,16 +338,16 @@ impl Marathon {
         let serving = if revisions.standby(target).is_some() { census.old } else { census.all() };
         let successors = census.successors.iter().filter_map(|id| self.instances.get(id));
         let serving = successors.fold(serving, |sum, it| sum + Tally::of(it));
-        let count = |it: Tally| if asks_readiness { it.up } else { it.healthy };
-        let available = count(serving).saturating_sub(count(self.beyond_wanted(target, wanted)));
         // Nothing brings back the instances that have given up, so no eviction waits for them.
         let required = target.min_available(wanted.saturating_sub(serving.given_up));
-        Availability { available, required, asks_readiness }
+        let budget = Availability { available: 0, required, asks_readiness };
+        let stopping = budget.count(self.beyond_wanted(target, wanted));
+        Availability { available: budget.count(serving).saturating_sub(stopping), ..budget }
     }
 
     /// The numbers of a parallel app that scaling stops whatever else is down.
     fn beyond_wanted(&self, target: &RunSpec, wanted: usize) -> Tally {
-        if !target.ordered.as_ref().is_some_and(|it| it.is_parallel && it.before_stop.is_none()) {
+        if !target.ordered.as_ref().is_some_and(Ordered::stops_in_parallel) {
             return Tally::default();
         }
         let all = self.instances.of(&target.id);

@@ -162,8 +162,7 @@ impl Marathon {
             wanted: u32::try_from(self.reconciler.of(&target.id).wanted(target))
                 .unwrap_or(u32::MAX),
             starts_in_parallel: settings.is_parallel,
-            // Members leave a quorum one at a time.
-            stops_in_parallel: settings.is_parallel && settings.before_stop.is_none(),
+            stops_in_parallel: settings.stops_in_parallel(),
             update,
         }
     }
