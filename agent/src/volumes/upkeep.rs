@@ -8,7 +8,7 @@ use std::time::Duration;
 use meros_agent_core::Input;
 use meros_runtime::client::role::RoleClient;
 use meros_volume_link::confirmation::Step;
-use meros_volume_link::{Agent, Volume};
+use meros_volume_link::{Agent, Duties, Volume};
 use meros_volumes::Storage;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -56,8 +56,7 @@ impl Volumes {
     async fn evict_unclaimed(&self, core: &Mailbox) {
         let mut duties = self.leader.duties.subscribe();
         while duties.changed().await.is_ok() {
-            let claimed =
-                duties.borrow().claims.iter().flat_map(|it| &it.volume).map(name_of).collect();
+            let claimed = claimed(&duties.borrow()).collect();
             let doubtful = lock(&self.uses).served_beyond(&claimed);
             for (name, containers) in doubtful {
                 // Duties lag behind claims, and masters that have lost a volume must not end its tasks.
@@ -113,8 +112,8 @@ impl Volumes {
 
     fn jobs(&self) -> Vec<Job> {
         let (duties, uses) = (self.leader.duties.borrow(), lock(&self.uses));
-        let claimed = duties.claims.iter().flat_map(|it| &it.volume).map(name_of);
-        let unused = claimed.chain(uses.mounted.iter().cloned()).filter(|it| !uses.has_volume(it));
+        let unused =
+            claimed(&duties).chain(uses.mounted.iter().cloned()).filter(|it| !uses.has_volume(it));
         let deletions = duties.deletions.iter().map(|it| Job::Delete(it.id.clone()));
         unused.map(Job::Release).chain(deletions).collect()
     }
@@ -191,4 +190,8 @@ impl Volumes {
         }
         self.leader.confirm(volume, Step::Deleted(true)).await
     }
+}
+
+fn claimed(duties: &Duties) -> impl Iterator<Item = Name> {
+    duties.claims.iter().flat_map(|it| &it.volume).map(name_of)
 }
