@@ -5,7 +5,7 @@
 //! tasks of an agent end one after the other, its release is delayed until no task has ended for a
 //! moment, so that the agent is offered whole instead of in small pieces.
 //!
-//! In a large cluster a client that revives is first offered a sample. Most need no more, and suppress their offers.
+//! In a large cluster a client that revives is first offered samples. Most need no more, and suppress their offers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,8 +25,8 @@ pub(super) struct Candidates {
     pub(super) clients: BTreeSet<NodeIx>,
     /// Agents to offer to one client each.
     pub(super) pairs: Vec<(AgentIx, NodeIx)>,
-    /// Clients that have got a sample, and when they get the rest.
-    sampled: BTreeMap<NodeIx, Mono>,
+    /// Clients that have got a sample: when they get more, and the number of that sample.
+    sampled: BTreeMap<NodeIx, (Mono, usize)>,
     rests: BTreeSet<(Mono, NodeIx)>,
     delayed: BTreeMap<AgentIx, ReleaseDelay>,
     releases: BTreeSet<(Mono, AgentIx)>,
@@ -49,15 +49,22 @@ impl Candidates {
         self.clients.insert(client);
     }
 
-    /// Offers `agents` to the client, and all others at `rest` or when an earlier sample has promised them.
-    pub(super) fn add_sample(&mut self, client: NodeIx, agents: &[AgentIx], rest: Mono) {
+    /// Offers `agents` to the client. The `next` sample is due as given, unless an earlier one has promised more.
+    pub(super) fn add_sample(&mut self, client: NodeIx, agents: &[AgentIx], next: (Mono, usize)) {
         self.pairs.extend(agents.iter().map(|agent| (*agent, client)));
-        self.rests.insert((*self.sampled.entry(client).or_insert(rest), client));
+        self.rests.insert((self.sampled.entry(client).or_insert(next).0, client));
+    }
+
+    /// Takes a client whose next sample is due, with that sample's number.
+    pub(super) fn take_sampled(&mut self, now: Mono) -> Option<(NodeIx, usize)> {
+        let &(_, client) = self.rests.first().filter(|(due, _)| *due <= now)?;
+        self.rests.pop_first();
+        Some((client, self.sampled.remove(&client)?.1))
     }
 
     /// The client needs no more than its sample.
     pub(super) fn cancel_rest(&mut self, client: NodeIx) {
-        if let Some(due) = self.sampled.remove(&client) {
+        if let Some((due, _)) = self.sampled.remove(&client) {
             self.rests.remove(&(due, client));
         }
     }
@@ -83,12 +90,8 @@ impl Candidates {
         !self.delayed.is_empty() && self.delayed.contains_key(&agent)
     }
 
-    /// Releases the agents and clients whose delay has passed.
+    /// Releases the agents whose delay has passed.
     pub(super) fn release(&mut self, now: Mono) {
-        while let Some(&(_, client)) = self.rests.first().filter(|(due, _)| *due <= now) {
-            self.cancel_rest(client);
-            self.add_client(client);
-        }
         while let Some(&(until, agent)) = self.releases.first().filter(|(until, _)| *until <= now) {
             self.releases.remove(&(until, agent));
             self.delayed.remove(&agent);

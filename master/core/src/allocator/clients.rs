@@ -9,7 +9,7 @@ use rand::seq::SliceRandom;
 use crate::allocator::Allocator;
 use crate::allocator::node::NodeIx;
 use crate::allocator::quota::BudgetIx;
-use crate::allocator::revivals::{REST_AFTER, Revivals, SAMPLE_AGENTS};
+use crate::allocator::revivals::{Revivals, SAMPLES};
 use crate::arena::{Dense, FrameworkIx};
 use crate::constraints::OfferConstraints;
 use crate::model::Capabilities;
@@ -162,7 +162,7 @@ impl Allocator {
         if due > now {
             self.revivals.insert((due, index));
             if has_begun {
-                self.offer_sample_first(now, index);
+                self.offer_sample(now, index, 0);
             }
         } else {
             self.apply_revival(now, index);
@@ -264,16 +264,24 @@ impl Allocator {
         self.clear_refusals(index);
         let Some(client) = self.client_mut(index) else { return };
         client.revivals.applied(now);
-        self.offer_sample_first(now, index);
+        self.offer_sample(now, index, 0);
     }
 
-    fn offer_sample_first(&mut self, now: Mono, index: NodeIx) {
-        if self.open.iter().nth(2 * SAMPLE_AGENTS).is_none() {
-            return self.candidates.add_client(index);
+    pub(super) fn offer_due_samples(&mut self, now: Mono) {
+        while let Some((index, number)) = self.candidates.take_sampled(now) {
+            self.offer_sample(now, index, number);
         }
+    }
+
+    /// After the last sample, all agents are offered.
+    fn offer_sample(&mut self, now: Mono, index: NodeIx, number: usize) {
+        let is_worthwhile = |it: &&(usize, _)| self.open.iter().nth(2 * it.0).is_some();
+        let Some(&(size, pause)) = SAMPLES.get(number).filter(is_worthwhile) else {
+            return self.candidates.add_client(index);
+        };
         let mut agents = Vec::from_iter(self.open.iter());
-        let (sample, _) = agents.partial_shuffle(&mut self.rng, SAMPLE_AGENTS);
-        self.candidates.add_sample(index, sample, now + REST_AFTER);
+        let (sample, _) = agents.partial_shuffle(&mut self.rng, size);
+        self.candidates.add_sample(index, sample, (now + pause, number + 1));
     }
 
     fn clear_refusals(&mut self, client: NodeIx) {

@@ -16,10 +16,10 @@ pub(super) const EARLY_REVIVALS_MAX: u8 = 16;
 /// client to 25,000 repeated offers a second.
 pub(super) const PAUSE_PER_AGENT: Duration = Duration::from_micros(40);
 
-/// If more than twice as many agents have free resources, a revival first offers so many of them.
-pub(super) const SAMPLE_AGENTS: usize = 256;
-/// Long enough for a framework to store a launch, and to suppress its offers.
-pub(super) const REST_AFTER: Duration = Duration::from_millis(100);
+/// A revival first offers so many agents, if more than twice as many have free resources. The pause after
+/// each sample is long enough for a framework to store its launches, and to suppress its offers.
+pub(super) const SAMPLES: [(usize, Duration); 2] =
+    [(256, Duration::from_millis(100)), (1_536, Duration::from_millis(400))];
 
 /// The revivals of one client.
 #[derive(Debug, Default)]

@@ -37,6 +37,7 @@ impl Allocator {
     pub fn round(&mut self, now: Now, out: &mut Vec<NewOffer>) -> bool {
         self.refusals.expire(now.mono, &mut self.candidates.pairs);
         self.apply_due_revivals(now.mono);
+        self.offer_due_samples(now.mono);
         self.candidates.release(now.mono);
         self.reconsider_withheld(now.mono);
         if self.candidates.is_empty() || self.awaits_agents(now.mono) {

@@ -305,3 +305,20 @@ fn a_revival_in_a_large_cluster_offers_a_sample_and_then_the_rest_if_that_is_sti
         assert_eq!(bench.round().len(), rest);
     }
 }
+
+#[test]
+fn a_very_large_cluster_offers_a_second_sample_before_the_rest() {
+    let mut bench = Bench::new();
+    (0..4_000).for_each(|number| _ = bench.agent(number, "cpus:1;mem:100"));
+    let framework = bench.framework(0, "*");
+    bench.round().iter().for_each(|offer| bench.give_back(offer, HOUR));
+    bench.tell(AllocatorInput::Revived { framework, role: role("*") });
+    let counts = [0, 100, 399, 1].map(|millis| {
+        bench.wait(Duration::from_millis(millis));
+        let offers = bench.round();
+        offers.iter().for_each(|offer| bench.give_back(offer, HOUR));
+        offers.len()
+    });
+    assert_eq!((counts[0], counts[2], counts.iter().sum::<usize>()), (256, 0, 4_000));
+    assert!((1_280..=1_536).contains(&counts[1]), "{counts:?}");
+}
