@@ -62,6 +62,8 @@ struct Launchable {
 #[derive(Debug)]
 struct Revive {
     at: Mono,
+    /// A large cluster offers only some agents if they are enough.
+    offers: usize,
     launches: u64,
     /// The number of apps that have stopped waiting since.
     served: usize,
@@ -73,7 +75,7 @@ impl Revive {
         // Launches that have failed count as under way until the tokens are refilled.
         let is_busy = self.launches.min(under_way) >= BUSY_LAUNCHES;
         let apps = if is_busy { GATHERED_APPS_MAX } else { self.served.saturating_sub(1) };
-        let pauses = apps.min(GATHERED_APPS_MAX) * agents;
+        let pauses = apps.min(GATHERED_APPS_MAX) * agents.min(self.offers);
         let gather = GATHER_PER_AGENT * u32::try_from(pauses).unwrap_or(u32::MAX);
         self.at + if self.launches > 0 { gather.min(ALL_OFFERS_WAIT / 2) } else { interval }
     }
@@ -83,6 +85,12 @@ impl Demand {
     /// Something new waits for an offer to `role`.
     pub(crate) fn refresh(&mut self, role: String) {
         self.fresh.insert(role);
+    }
+
+    pub(crate) fn note_offer(&mut self, role: &str) {
+        if let Some(revive) = self.revived.get_mut(role) {
+            revive.offers += 1;
+        }
     }
 
     /// An offer to `role` was used, so the next revive doesn't repeat a futile one.
@@ -201,7 +209,9 @@ impl Marathon {
             if !repeated.contains(role) {
                 self.timers.set(Timer::ReviveAgain(role.clone()), now.mono + AGAIN_AFTER);
             }
-            demand.revived.insert(role.clone(), Revive { at: now.mono, launches: 0, served: 0 });
+            demand
+                .revived
+                .insert(role.clone(), Revive { at: now.mono, offers: 0, launches: 0, served: 0 });
             demand.suppressed.remove(role);
             revive.push(role.clone());
         }

@@ -244,6 +244,7 @@ impl Marathon {
             is_postponed || (!self.queue.has_token() && !self.instances.all_waiting().is_empty());
         let (usual, mut declined) = (self.config.decline_offer, BTreeMap::<_, Vec<_>>::new());
         for mut open in offers {
+            self.connection.demand.note_offer(&open.offer.role);
             self.note_room_for_moves(&open);
             let compared = match self.may_use(&open) {
                 true => self.connection.demand.last_change(),
