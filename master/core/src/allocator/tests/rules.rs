@@ -312,6 +312,7 @@ fn a_very_large_cluster_offers_a_second_sample_before_the_rest() {
     (0..4_000).for_each(|number| _ = bench.agent(number, "cpus:1;mem:100"));
     let framework = bench.framework(0, "*");
     bench.round().iter().for_each(|offer| bench.give_back(offer, HOUR));
+    assert_eq!(bench.round(), []);
     bench.tell(AllocatorInput::Revived { framework, role: role("*") });
     let counts = [0, 100, 399, 1].map(|millis| {
         bench.wait(Duration::from_millis(millis));
