@@ -1,7 +1,8 @@
 //! Runs each chosen phase on each chosen system, and prints the results.
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::flags::Flags;
 use super::rows::{Cell, Phase, Row};
@@ -17,6 +18,11 @@ pub(crate) async fn run(flags: &Flags, place: &Place, json: bool) -> anyhow::Res
     shell("command -v ip; command -v nft; test -x /bin/busybox; ! ldd /bin/busybox")
         .ok()
         .context("a tool is missing: apt-get install busybox-static iproute2 nftables")?;
+    if let Some(file) = &flags.chart {
+        let opened = std::fs::File::options().create(true).append(true).open(file);
+        opened.with_context(|| format!("write {}", file.display()))?;
+    }
+    let mut interrupts = signal(SignalKind::interrupt())?;
     let mut table = Table { machine: describe_machine().await?, columns: vec![], rows: vec![] };
     for system in chosen(&flags.systems) {
         match system.title(place.binary()) {
@@ -26,7 +32,9 @@ pub(crate) async fn run(flags: &Flags, place: &Place, json: bool) -> anyhow::Res
     }
     ensure!(!table.columns.is_empty(), "none of the systems is installed");
     for phase in chosen(&flags.only) {
-        table.rows.extend(measure_rows(phase, &table.columns, flags, place));
+        table
+            .rows
+            .extend(measure_rows(phase, &table.columns, flags, place, &mut interrupts).await?);
     }
     println!("{}", table.markdown());
     if json {
@@ -46,15 +54,25 @@ fn chosen<T: ValueEnum + PartialEq>(choice: &[T]) -> impl Iterator<Item = T> {
 }
 
 /// The systems take turns, so that the machine's other work hits all alike.
-fn measure_rows(phase: Phase, columns: &[Column], flags: &Flags, place: &Place) -> Vec<Row> {
+async fn measure_rows(
+    phase: Phase,
+    columns: &[Column],
+    flags: &Flags,
+    place: &Place,
+    interrupts: &mut Signal,
+) -> anyhow::Result<Vec<Row>> {
     let titles = phase.titles(flags.sizes());
     let mut runs = Vec::new();
     for _ in 0..flags.runs {
         for system in columns.iter().map(|it| it.system).filter(|it| it.can_run(phase)) {
-            let cells = isolation::measure(system, phase, place).unwrap_or_else(|error| {
-                eprintln!("{error:#}");
-                vec![Cell::Failed; titles.len()]
-            });
+            let cells = match isolation::measure(system, phase, place, interrupts).await {
+                Ok(Some(cells)) => cells,
+                Ok(None) => bail!("interrupted"),
+                Err(error) => {
+                    eprintln!("{error:#}");
+                    vec![Cell::Failed; titles.len()]
+                }
+            };
             for (title, cell) in titles.iter().zip(&cells) {
                 eprintln!("{}: {title}: {cell}", system.name());
             }
@@ -65,7 +83,8 @@ fn measure_rows(phase: Phase, columns: &[Column], flags: &Flags, place: &Place) 
         Cell::median(runs.iter().filter(|run| run.0 == system).map(|run| run.1[row]).collect())
     };
     let cells = |row| columns.iter().map(|it| median(it.system, row)).collect();
-    titles.into_iter().enumerate().map(|(row, title)| Row { title, cells: cells(row) }).collect()
+    let rows = titles.into_iter().enumerate();
+    Ok(rows.map(|(row, title)| Row { title, cells: cells(row) }).collect())
 }
 
 async fn describe_machine() -> anyhow::Result<String> {

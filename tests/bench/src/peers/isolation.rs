@@ -1,13 +1,15 @@
-//! Runs one phase in a copy of this program that has its own network, processes and mounts. Blocks.
+//! Runs one phase in a copy of this program that has its own network, processes and mounts.
 //!
 //! So the systems can use their default ports, reach nothing outside, and end with the phase.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
+use tokio::signal::unix::Signal;
 
 use super::flags::Flags;
 use super::rows::{Cell, Phase};
@@ -33,7 +35,13 @@ pub(super) struct Setup {
 }
 
 /// Starts the copy and returns its results. An error includes the end of all programs' output.
-pub(super) fn measure(system: System, phase: Phase, place: &Place) -> anyhow::Result<Vec<Cell>> {
+/// `None`: the user has interrupted it.
+pub(super) async fn measure(
+    system: System,
+    phase: Phase,
+    place: &Place,
+    interrupts: &mut Signal,
+) -> anyhow::Result<Option<Vec<Cell>>> {
     let folder = place.folder()?;
     let (binary, dir) = (place.binary().canonicalize()?, folder.path().canonicalize()?);
     let cgroup = format!("meros-bench-{}", std::process::id());
@@ -45,14 +53,23 @@ pub(super) fn measure(system: System, phase: Phase, place: &Place) -> anyhow::Re
     copy.env("HOME", &setup.dir).env(SETUP, serde_json::to_string(&setup)?);
     copy.current_dir(&setup.dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let cgroups = future_cgroups(&setup)?;
-    let status = copy.status().context("run unshare")?;
+    let mut copy = tokio::process::Command::from(copy).spawn().context("run unshare")?;
+    let status = tokio::select! {
+        biased;
+        _ = interrupts.recv() => {
+            copy.kill().await?;
+            remove_cgroups_when_empty(&cgroups).await;
+            return Ok(None);
+        }
+        status = copy.wait() => status?,
+    };
     cgroups.iter().for_each(|it| remove_cgroup(it));
     if !status.success() {
         let log = fs::read_to_string(setup.dir.join("log"))?;
         let lines: Vec<_> = log.lines().collect();
         bail!("{}", lines[lines.len().saturating_sub(20)..].join("\n"));
     }
-    Ok(serde_json::from_slice(&fs::read(setup.dir.join(RESULTS))?)?)
+    Ok(Some(serde_json::from_slice(&fs::read(setup.dir.join(RESULTS))?)?))
 }
 
 /// Whether this process is the copy.
@@ -79,6 +96,17 @@ fn future_cgroups(setup: &Setup) -> anyhow::Result<Vec<PathBuf>> {
     let names = [setup.cgroup.as_str(), "nomad", "nomad.slice"];
     let all = mounts.lines().flat_map(|mount| names.map(|name| Path::new(mount).join(name)));
     Ok(all.filter(|it| !it.exists()).collect())
+}
+
+/// The processes of a killed copy take a moment to end.
+async fn remove_cgroups_when_empty(cgroups: &[PathBuf]) {
+    for _ in 0..20 {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        cgroups.iter().for_each(|it| remove_cgroup(it));
+        if !cgroups.iter().any(|it| it.exists()) {
+            return;
+        }
+    }
 }
 
 fn remove_cgroup(dir: &Path) {

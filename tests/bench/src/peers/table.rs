@@ -46,9 +46,13 @@ impl Table {
         if cells.any(|it| matches!(it, Cell::Extrapolated(_) | Cell::MoreThan(_))) {
             notes.push("~: extrapolated at the time limit; >: nothing had started by then.".into());
         }
+        if self.rows.iter().any(|row| row.cells.contains(&Cell::NotMeasured)) {
+            notes.push("Empty: that system isn't set up for this work.".into());
+        }
         if self.columns.iter().any(|it| it.system == System::Kubernetes) {
             notes.push(
-                "Kubernetes starts no containers here, so its figures are lower bounds.".into(),
+                "Kubernetes starts no containers here, and its pods count when they are bound."
+                    .into(),
             );
         }
         notes

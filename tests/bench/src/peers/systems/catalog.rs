@@ -32,11 +32,12 @@ const DOCKER: Package = Package {
 };
 const NOMAD: Package = Package {
     programs: &["nomad"],
-    install: "micromamba create -p /opt/nomad -c conda-forge nomad && PATH=/opt/nomad/bin:$PATH",
+    install: "micromamba create -p /opt/nomad -c conda-forge nomad=1.11 \
+              && PATH=/opt/nomad/bin:$PATH",
 };
 const KUBERNETES: Package = Package {
     programs: &["kube-apiserver", "kube-scheduler", "kube-controller-manager", "etcd"],
-    install: "micromamba create -p /opt/kubernetes -c conda-forge kubernetes-server etcd \
+    install: "micromamba create -p /opt/kubernetes -c conda-forge kubernetes-server=1.34 etcd \
               && PATH=/opt/kubernetes/bin:$PATH",
 };
 
