@@ -18,6 +18,8 @@ use crate::role::Role;
 
 /// The real agent's address. Tasks are on loopback, which so counts as another host.
 const AGENT: &str = "198.51.100.1";
+/// Marathon refuses a request that needs too much memory for its size.
+const APPS_PER_REQUEST: usize = 2_000;
 const RUNS: usize = 3;
 const RUN_TIME: Duration = Duration::from_secs(3);
 
@@ -56,9 +58,9 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
     let marathon = Marathon::start(cluster).await?;
 
     connections::measure(&marathon, haproxy, report).await?;
-    marathon.deploy("groups", &[group("few", 8)]).await?;
+    marathon.deploy("groups", &groups("few", 8)).await?;
     let with_few = changes::additions(&marathon, "early").await?;
-    marathon.deploy("groups", &[group("many", flags.services)]).await?;
+    marathon.deploy("groups", &groups("many", flags.services)).await?;
     let with_many = changes::additions(&marathon, "late").await?;
     changes::report(with_few, with_many, report);
     queries::measure(place, &agent, flags.services.min(1_000), report).await?;
@@ -77,8 +79,12 @@ fn app(name: &str, port: u16) -> Value {
     json!({"id": name, "cmd": "sleep 1000", "cpus": 0.1, "mem": 32, "requirePorts": true, "portDefinitions": [port]})
 }
 
-fn group(name: &str, count: usize) -> Value {
-    json!({"id": name, "apps": Value::from_iter((0..count).map(|n| app(&format!("{name}{n}"), 0)))})
+/// The first group has the id `name`.
+fn groups(name: &str, count: usize) -> Vec<Value> {
+    let apps = Vec::from_iter((0..count).map(|n| app(&format!("{name}{n}"), 0)));
+    let id = |number| if number == 0 { name.to_owned() } else { format!("{name}-{number}") };
+    let parts = apps.chunks(APPS_PER_REQUEST).enumerate();
+    parts.map(|(number, apps)| json!({"id": id(number), "apps": apps})).collect()
 }
 
 fn is_installed(program: &str) -> bool {
