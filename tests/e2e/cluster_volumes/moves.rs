@@ -334,7 +334,7 @@ async fn a_drain_takes_volumes_where_their_instances_can_run_and_keeps_the_budge
 async fn a_drain_also_takes_along_a_volume_that_is_on_its_way_to_the_agent() {
     let cluster = Cluster::start().await;
     let mut moving = cluster.begin_held_move().await;
-    let mut drain = cluster.begin("agent drain 127.0.0.2 --move-volumes");
+    let mut drain = cluster.begin("agent drain 127.0.0.2 --move-volumes --keep 0");
     drain.says("waiting for the volume db").await;
     check(
         &cluster.run("agent drain 127.0.0.1 --move-volumes").await,
@@ -345,6 +345,7 @@ async fn a_drain_also_takes_along_a_volume_that_is_on_its_way_to_the_agent() {
     check(&moving.ended().await, 0, &["is moved to"]);
     check(&drain.ended().await, 0, &["is moved to"]);
     cluster.writes_on(1).await;
+    until("the deletion", async || (cluster.copies_on(2) == 0).then_some(()).ok_or("a copy")).await;
     cluster.marathon.stop().await;
     cluster.roles.stop().await;
 }

@@ -41,11 +41,14 @@ pub(crate) struct Flags {
     /// Move its named volumes to other agents, so that their tasks go on there. They are copied before the drain begins
     #[arg(long)]
     move_volumes: bool,
+    /// How long the agent keeps its copies of moved volumes [default: 24h]
+    #[arg(long, value_name = "TIME", value_parser = units::duration, requires = "move_volumes")]
+    keep: Option<Duration>,
     /// Don't wait until the agent is drained
     #[arg(long)]
     no_wait: bool,
     /// Stop the drain, and offer the agent again
-    #[arg(long, conflicts_with_all = ["deadline", "grace", "gone", "move_volumes", "no_wait"])]
+    #[arg(long, conflicts_with_all = ["deadline", "grace", "gone", "move_volumes", "keep", "no_wait"])]
     cancel: bool,
 }
 
@@ -84,7 +87,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         confirm_last_agent(&agent, &others, flags.which.confirmation)?;
     }
     let evacuation = match flags.move_volumes {
-        true => Evacuation::prepare(&flags.which.cluster, &agent).await?,
+        true => Evacuation::prepare(&flags.which.cluster, &agent, flags.keep).await?,
         false => Evacuation::default(),
     };
     if let Err(refusal) = start(&master, &agent.id, &flags, is_gone_at_once).await {

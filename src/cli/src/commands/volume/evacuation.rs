@@ -3,6 +3,7 @@
 //! These moves stop no task. They copy ahead, and end when the drain has stopped the tasks within their budgets.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Object, Spec};
@@ -24,10 +25,14 @@ pub(crate) struct Evacuation(Vec<Begun>);
 
 impl Evacuation {
     /// Returns when each volume has a copy on another agent. After a failure no move is left waiting.
-    pub(crate) async fn prepare(cluster: &Cluster, agent: &Agent) -> Result<Self, Failure> {
+    pub(crate) async fn prepare(
+        cluster: &Cluster,
+        agent: &Agent,
+        keep: Option<Duration>,
+    ) -> Result<Self, Failure> {
         // From now on it gets no new volume, and no other drain chooses it.
         Api::master(&cluster.master).operator_call("deactivate_agent", naming(agent)).await?;
-        let copied = Self::copy(cluster, agent).await;
+        let copied = Self::copy(cluster, agent, keep).await;
         if copied.is_err() {
             Self::undo(cluster, agent).await?;
         }
@@ -43,7 +48,11 @@ impl Evacuation {
         Ok(())
     }
 
-    async fn copy(cluster: &Cluster, agent: &Agent) -> Result<Self, Failure> {
+    async fn copy(
+        cluster: &Cluster,
+        agent: &Agent,
+        keep: Option<Duration>,
+    ) -> Result<Self, Failure> {
         await_arrivals(&cluster.master, &agent.id).await?;
         let volumes = Objects::new(&cluster.master, Volume::KIND, None).all().await?;
         let mut groups = groups::on_agent(&cluster.marathon, &agent.id, &volumes).await;
@@ -73,7 +82,7 @@ impl Evacuation {
         }
         let mut all = Vec::new();
         for (group, target) in groups.iter().zip(&targets) {
-            all.push(Begun::begin(&cluster.master, group, &others[*target], None, true).await?);
+            all.push(Begun::begin(&cluster.master, group, &others[*target], keep, true).await?);
         }
         // A drain that begins after this sees the moves.
         let active = active_agents(&cluster.master).await?;
