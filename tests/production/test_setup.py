@@ -84,7 +84,8 @@ class Setup(Hosts):
         with self.logs_on_failure():
             key = self.set_up_three_hosts()
             self.repeat_and_interrupt()
-            self.remove_and_bring_back()
+            self.remove_and_bring_back(ends_during_init=False)
+            self.remove_and_bring_back(ends_during_init=True)
             self.leave_down_to_one_server()
             self.restore(key)
             self.leave_while_stopped()
@@ -149,15 +150,18 @@ class Setup(Hosts):
         eventually(one, f"{MEROS} job run -- true")
         self.assertEqual(sleepers(one), running)
 
-    def remove_and_bring_back(self):
+    def remove_and_bring_back(self, ends_during_init):
         one = self.one
         meros(one, "app scale managers 0")
         agents = json.loads(meros(one, "agents --json"))
         [own] = [it["id"] for it in agents if one.address in it["pid"]]
-        # The agent ends only after `init` has found it running.
-        pid = one.children(SETUP)["agent"]
-        one.run(f"kill -STOP {pid}; {MEROS} agent remove {own} --yes")
-        one.start("resume", f"bash -c 'sleep 5; kill -CONT {pid}'")
+        if ends_during_init:
+            pid = one.children(SETUP)["agent"]
+            one.run(f"kill -STOP {pid}; {MEROS} agent remove {own} --yes")
+            one.start("resume", f"bash -c 'sleep 5; kill -CONT {pid}'")
+        else:
+            meros(one, f"agent remove {own} --yes")
+            wait_for("the agent's end", lambda: "agent" not in one.children(SETUP))
         meros(one, "init")
         meros(one, "app scale managers 2")
         self.assertEqual(set(tasks(one, "managers").values()), {one.address, self.two.address})
