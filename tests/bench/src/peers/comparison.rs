@@ -20,7 +20,11 @@ pub(crate) async fn run(flags: &Flags, place: &Place, json: bool) -> anyhow::Res
         .context("a tool is missing: apt-get install busybox-static iproute2 nftables")?;
     if let Some(file) = &flags.chart {
         let opened = std::fs::File::options().create(true).append(true).open(file);
-        opened.with_context(|| format!("write {}", file.display()))?;
+        let opened = opened.with_context(|| format!("write {}", file.display()))?;
+        // An interrupted run leaves no empty chart.
+        if opened.metadata().is_ok_and(|it| it.is_file() && it.len() == 0) {
+            std::fs::remove_file(file).with_context(|| format!("remove {}", file.display()))?;
+        }
     }
     let mut interrupts = signal(SignalKind::interrupt())?;
     let mut table = Table { machine: describe_machine().await?, columns: vec![], rows: vec![] };
