@@ -91,6 +91,9 @@ impl Marathon {
                 }
             }
         }
+        marathon.stored_root = root.version;
+        let later = marathon.root_history.all().filter(|it| it.version > marathon.stored_root);
+        later.for_each(|undo| undo.redo_versions(&mut root));
         marathon.versions.seen(root.version);
         for (app, version) in current {
             let spec = marathon.version_of(&app, version, "the root")?;

@@ -56,6 +56,8 @@ pub struct Marathon {
     pub(crate) generators: Generators,
     pub(crate) versions: Versions,
     pub(crate) root: Arc<Root>,
+    /// The version in the root's row.
+    pub(crate) stored_root: Version,
     pub(crate) root_history: Arc<RootHistory>,
     pub(crate) history: Arc<BTreeMap<PathId, VersionsOfApp>>,
     pub(crate) footprints: Footprints,
@@ -138,6 +140,7 @@ impl Marathon {
             vacancies: Vacancies::default(),
             placer: Placer::default(),
             demand: ReportedDemand::default(),
+            stored_root: Version::default(),
             root_history: Arc::default(),
             probes: Probes::default(),
             announced: Announced::default(),

@@ -34,6 +34,7 @@ mod revisions;
 mod secrets;
 mod service_ports;
 mod space;
+mod stored_root;
 mod validate;
 
 /// A changed root that isn't accepted yet.
@@ -402,13 +403,7 @@ impl Marathon {
                 None => out.persist(Record::CurrentGone(id.clone())),
             }
         }
-        for undo in undos {
-            out.persist(Record::Undo(Arc::clone(&undo)));
-            let most = self.config.max_versions.saturating_sub(1);
-            let dropped = Arc::make_mut(&mut self.root_history).push(undo, most);
-            out.records.extend(dropped.into_iter().map(Record::UndoGone));
-        }
-        out.persist(Record::Root(new));
+        self.record_root(&old, undos, out);
         old
     }
 

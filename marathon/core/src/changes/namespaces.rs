@@ -17,7 +17,6 @@ use crate::groups::Root;
 use crate::health::{CheckPort, HealthCheckKind};
 use crate::output::{ChangeError, Violation};
 use crate::path_id::PathId;
-use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::tasks::preview;
 
@@ -100,7 +99,7 @@ impl Marathon {
         let removed = self.root_history.namespaces().filter(|top| !exists(top));
         for top in Vec::from_iter(removed.cloned()) {
             let dropped = Arc::make_mut(&mut self.root_history).drop_oldest(&top, usize::MAX);
-            out.records.extend(dropped.into_iter().map(Record::UndoGone));
+            self.forget_undos(dropped, out);
         }
     }
 
@@ -124,11 +123,15 @@ fn judge_groups(rules: &Rules, top: &PathId, old: &Root, new: &Root) -> Result<(
         }
     }
     // Groups without apps take room too.
-    let count = |root: &Root| {
-        let empty = root.groups_within(top).filter(|it| root.is_empty_group(it.0));
-        (root.apps_within(top).count() + empty.count()) as u64
-    };
-    rules.judge_count(Limit::Apps, count(old), count(new))?;
+    let empty =
+        |root: &Root| root.groups_within(top).filter(|it| root.is_empty_group(it.0)).count();
+    let count = |root: &Root| (root.apps_within(top).count() + empty(root)) as u64;
+    rules.judge_count(Limit::Apps, count(old), count(new)).map_err(|why| match empty(new) {
+        0 => why,
+        empty => {
+            format!("{why}. Empty groups count too, and it has {empty}: see `meros group list`")
+        }
+    })?;
     let ports = |root: &Root| root.apps_within(top).flat_map(|it| it.service_ports()).count();
     if ports(new) > SERVICE_PORTS_MAX && ports(new) > ports(old) {
         return Err(format!(

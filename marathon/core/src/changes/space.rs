@@ -16,7 +16,6 @@ use crate::footprint::{Footprint, PlanSizes};
 use crate::instances::Instance;
 use crate::output::{ChangeError, Space, Violation};
 use crate::path_id::PathId;
-use crate::records::Record;
 use crate::reserves::{self, Reserve};
 use crate::state::{Marathon, Out};
 use crate::version::Version;
@@ -192,7 +191,7 @@ impl Marathon {
             }
         }
         let dropped = Arc::make_mut(&mut self.root_history).drop_oldest(top, count);
-        out.records.extend(dropped.into_iter().map(Record::UndoGone));
+        self.forget_undos(dropped, out);
         excess
     }
 

@@ -68,6 +68,16 @@ impl Undo {
         self.groups.insert(PathId::root(), old.groups.get(&PathId::root()).cloned());
     }
 
+    /// Gives the root, and the groups that changed, the version of this change.
+    pub(crate) fn redo_versions(&self, root: &mut Root) {
+        root.version = root.version.max(self.version);
+        for id in self.groups.keys() {
+            if let Some(group) = root.groups.get_mut(id) {
+                group.version = group.version.max(self.version);
+            }
+        }
+    }
+
     /// Leaves out the top-level groups that have changed since in another history.
     fn apply(&self, root: &mut Root) {
         let is_later = |id: &PathId| {
@@ -115,6 +125,11 @@ impl RootHistory {
         namespace: Option<&PathId>,
     ) -> impl Iterator<Item = &Arc<Undo>> + use<'_> {
         self.0.get(&namespace.cloned()).into_iter().flat_map(|it| it.iter())
+    }
+
+    /// Those of all histories.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Undo>> {
+        self.0.values().flat_map(|it| it.iter())
     }
 
     /// The groups of the namespaces that have a history.

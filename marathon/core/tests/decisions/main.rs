@@ -14,6 +14,7 @@ mod evictions;
 mod fetches;
 mod formats;
 mod global;
+mod groups;
 mod health;
 mod idle;
 mod image_volumes;

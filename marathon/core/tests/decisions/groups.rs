@@ -1,0 +1,53 @@
+//! Many groups, and those that removed apps leave behind.
+
+use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::input::RootChange;
+use meros_marathon_core::output::ChangeError;
+use meros_objects::kinds::namespace::Namespace;
+use meros_objects::{Key, Object};
+
+use crate::space::{put_namespace, shop};
+use crate::world::{app, changed, id, put};
+
+fn idle(name: &str) -> RunSpec {
+    RunSpec { role: "shop".into(), ..app(name, 0) }
+}
+
+#[test]
+fn a_change_of_an_app_seldom_rewrites_many_groups_and_their_versions_survive_a_restart() {
+    let mut world = shop();
+    put_namespace(&mut world, "shop", 16 << 20);
+    let names = Vec::from_iter((0..60).map(|n| format!("/{}/g{n}/web", ["shop", "own"][n % 2])));
+    for name in &names {
+        let row = world.store.get("root").cloned();
+        world.put(idle(name)).unwrap();
+        assert_ne!(world.store.get("root"), row.as_ref(), "a new group is stored at once");
+    }
+    let mut written = 0;
+    for step in 1..=240 {
+        let row = world.store["root"].clone();
+        world.change(put(changed(idle(&names[step * 7 % names.len()]), step)), true).unwrap();
+        written += usize::from(world.store["root"] != row);
+        if step % 3 == 0 {
+            let before = world.view().root.clone();
+            world.restart();
+            let after = world.view().root.clone();
+            assert_eq!((after.version, &after.groups), (before.version, &before.groups), "{step}");
+            world.run_until_deployed();
+        }
+    }
+    assert!((1..=6).contains(&written), "{written}");
+}
+
+#[test]
+fn a_refusal_for_the_limit_of_apps_names_empty_groups() {
+    let mut world = shop();
+    let spec = serde_json::json!({"privileges": ["host"], "limits": {"apps": 1}});
+    world.objects.put(Object { key: Key::of::<Namespace>("", "shop"), spec, ..Object::default() });
+    world.run_for(std::time::Duration::from_secs(1));
+    world.put(idle("/shop/one/web")).unwrap();
+    world.change(RootChange::DeleteApp(id("/shop/one/web")), true).unwrap();
+    let refused = world.put(idle("/shop/two/web"));
+    let Err(ChangeError::Invalid(why)) = refused else { panic!("{refused:?}") };
+    assert!(why[0].message.contains("Empty groups count too, and it has 1"), "{why:?}");
+}
