@@ -158,6 +158,10 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
     if role == Role::Agent {
         // A converted agent gains `node.role`.
         prefer("RECONFIGURATION_POLICY", &"additive");
+        // One task's output mustn't fill the disk. A converted agent keeps all, as it did.
+        if found.ran_as.is_none() {
+            prefer("CONTAINER_LOG_MAX_SIZE", &"10MB");
+        }
     } else if role.is_framework() {
         // A converted framework's tasks keep their user, unless that can read a master's keys.
         let user = found.ran_as.as_deref().filter(|it| *it != super::users::SERVICE_USER);

@@ -89,6 +89,7 @@ fn a_converted_role_keeps_its_ports_names_and_user() {
         (Role::Batch, "MESOS_USER", Some("meros-task"), Some("root")),
         (Role::Agent, "HOSTNAME", Some("10.0.0.1"), None),
         (Role::Agent, "NODE_ROLE", Some("manager"), Some("manager")),
+        (Role::Agent, "CONTAINER_LOG_MAX_SIZE", Some("10MB"), None),
         (Role::Master, "IP", Some("0.0.0.0"), Some("10.0.0.7")),
         (Role::Master, "INIT", Some("true"), Some("true")),
     ] {
