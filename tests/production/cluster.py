@@ -106,12 +106,17 @@ class Cluster:
         assert done.returncode == 0, f"meros {' '.join(arguments)}\n{done.stdout}{done.stderr}"
         return done.stdout
 
+    def connect(self, host: Host, timeout: float) -> http.client.HTTPSConnection:
+        return http.client.HTTPSConnection(host.address, PORT, timeout=timeout, context=self._tls)
+
+    def headers(self, user: str) -> dict[str, str]:
+        return {"Authorization": f"Bearer {self._tokens[user]}", "Content-Type": "application/json"}
+
     def ask(self, host: Host, method: str, path: str, body: Json = None, user: str = "admin") -> Json:
         """The JSON of a successful answer, otherwise None. Follows no redirect."""
-        connection = http.client.HTTPSConnection(host.address, PORT, timeout=3, context=self._tls)
-        headers = {"Authorization": f"Bearer {self._tokens[user]}", "Content-Type": "application/json"}
+        connection = self.connect(host, 3)
         try:
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
+            connection.request(method, path, None if body is None else json.dumps(body), self.headers(user))
             answer = connection.getresponse()
             return json.load(answer) if answer.status // 100 == 2 else None
         except (OSError, http.client.HTTPException):

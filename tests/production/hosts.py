@@ -39,8 +39,8 @@ def cgroup_hierarchies() -> list[Path]:
 class Lan:
     """A switch, and the names of its hosts."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, folder: Path, disk_bytes: int = DISK_BYTES) -> None:
+        self.folder, self._disk_bytes = folder, disk_bytes
         self.hosts: list[Host] = []
         (folder / "hosts").write_text("127.0.0.1 localhost\n")
         (folder / "resolv.conf").write_text(f"nameserver {CLIENT}\n")
@@ -52,7 +52,7 @@ class Lan:
             mount --bind {folder}/resolv.conf /etc/resolv.conf""")
 
     def add(self, name: str, number: int) -> Host:
-        host = Host(self.folder / name, number)
+        host = Host(self.folder / name, number, self._disk_bytes)
         self.hosts.append(host)
         with (self.folder / "hosts").open("a") as names:
             names.write(f"{host.address} {name}\n")
@@ -66,7 +66,7 @@ class Lan:
 
 
 class Host:
-    def __init__(self, folder: Path, number: int) -> None:
+    def __init__(self, folder: Path, number: int, disk_bytes: int) -> None:
         self.folder, self.name, self.number = folder, folder.name, number
         self.address = f"10.0.0.{number}"
         self.disk = folder / "disk"
@@ -77,7 +77,7 @@ class Host:
         self._processes: list[subprocess.Popen[bytes]] = []
         self._init = 0
         self.disk.mkdir(parents=True)
-        shell(f"truncate --size {DISK_BYTES} {folder}/disk.img; mkfs.ext4 -q -m 0 {folder}/disk.img")
+        shell(f"truncate --size {disk_bytes} {folder}/disk.img; mkfs.ext4 -q -m 0 {folder}/disk.img")
 
     def __repr__(self) -> str:
         return self.name

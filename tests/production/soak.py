@@ -1,7 +1,7 @@
 """Random faults and changes under load, for MEROS_SOAK_SECS (an hour). MEROS_SOAK_SEED chooses them.
 
-The cluster begins with the release in MEROS_OLD, and is upgraded while a client writes. After each step it must serve
-again, with nothing lost. One server and one agent are never restarted, so that what they leak adds up.
+The cluster begins with the release in MEROS_OLD, is upgraded while a client writes, and gets a full history. After each
+step it must serve again, with nothing lost. One server and one agent are never restarted, so that their leaks add up.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import unittest
 from collections import Counter
 from pathlib import Path
 
+from aging import age
 from cluster import MEROS, PORT, ROOT, SETUP, kill, wait_for
 from footprint import Footprints
 from hosts import Lan
@@ -26,8 +27,10 @@ from upgraded import OLD_PORT, OLD_REDIS, UpgradedCluster
 from visitors import ZONE, Visitors
 
 LEDGER, LEDGER_PORT, ETCD, SITE = "/ledger", 6381, "/etcd/etcd", "/shop/site"
-# With the defaults, sandboxes and output would reach their bounds only after the run.
+# With the defaults, sandboxes, output and old copies of volumes would reach their bounds only after the run.
+KEEP = "--keep 1m"
 AGENT_FLAGS = "--agent-flag gc-max-sandboxes=100 --agent-flag container-log-max-size=1MB"
+DISK_BYTES = 3 << 30
 
 
 class Soak(unittest.TestCase):
@@ -35,7 +38,7 @@ class Soak(unittest.TestCase):
         folder = Path(tempfile.mkdtemp(prefix="meros-soak-"))
         if not os.environ.get("MEROS_KEEP"):
             self.addCleanup(shutil.rmtree, folder)
-        lan = Lan(folder)
+        lan = Lan(folder, DISK_BYTES)
         self.addCleanup(lan.close)
         self.cluster = UpgradedCluster(lan, Path(os.environ.get("MEROS_OLD", MEROS)).resolve(), AGENT_FLAGS)
         seed = int(os.environ.get("MEROS_SOAK_SEED", time.time()))
@@ -43,6 +46,7 @@ class Soak(unittest.TestCase):
         print(f"\nMEROS_SOAK_SEED={seed}", file=sys.stderr)
         try:
             self.upgrade()
+            age(self.cluster)
             self.deploy()
             self.run_steps(int(os.environ.get("MEROS_SOAK_SECS", "3600")))
         except BaseException:
@@ -186,14 +190,14 @@ class Soak(unittest.TestCase):
         host = self.random.choice(self.cluster.agents)
         # nginx runs once on a host, so its replacement needs a host without it.
         self.meros(f"app scale {WEB} 2")
-        self.meros(f"agent drain {host.name} --move-volumes --deadline 90s")
+        self.meros(f"agent drain {host.name} --move-volumes {KEEP} --deadline 90s")
         self.meros(f"agent reactivate {host.name}")
         self.meros(f"app scale {WEB} 3")
         return host
 
     def step_move_a_volume(self):
         host = self.random.choice([it for it in self.cluster.agents if it not in self.cluster.tasks(LEDGER).values()])
-        self.meros(f"volume move ledger --to {host.name}")
+        self.meros(f"volume move ledger --to {host.name} {KEEP}")
         return host
 
     def step_update_apps(self):
