@@ -126,7 +126,11 @@ fn judge_groups(rules: &Rules, top: &PathId, old: &Root, new: &Root) -> Result<(
     let empty =
         |root: &Root| root.groups_within(top).filter(|it| root.is_empty_group(it.0)).count();
     let count = |root: &Root| (root.apps_within(top).count() + empty(root)) as u64;
-    rules.judge_count(Limit::Apps, count(old), count(new)).map_err(|why| match empty(new) {
+    let (before, after) = (count(old), count(new));
+    if after > before {
+        rules.judge_open()?;
+    }
+    rules.judge_count(Limit::Apps, before, after).map_err(|why| match empty(new) {
         0 => why,
         empty => {
             format!("{why}. Empty groups count too, and it has {empty}: see `meros group list`")
