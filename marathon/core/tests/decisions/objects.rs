@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meros_marathon_core::input::{Input, MasterEvent};
 use meros_marathon_core::routes::RouteWrite;
+use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::secret::{Secret, Version, Versions};
 use meros_objects::kinds::secret_claim::SecretClaim;
 use meros_objects::{Event, Key, Object, Table};
@@ -60,6 +61,10 @@ impl Objects {
             status: json!(Versions { current, versions }),
             ..Object::default()
         });
+    }
+
+    pub(crate) fn remove_namespace(&mut self, name: &str) {
+        self.change(Event::Remove(Key::of::<Namespace>("", name)));
     }
 
     /// Returns whether nothing has claimed the secret.
