@@ -19,10 +19,11 @@ pub(crate) async fn run(flags: &Flags, place: &Place, json: bool) -> anyhow::Res
         .ok()
         .context("a tool is missing: apt-get install busybox-static iproute2 nftables")?;
     if let Some(file) = &flags.chart {
+        let is_new = file.symlink_metadata().is_err();
         let opened = std::fs::File::options().create(true).append(true).open(file);
-        let opened = opened.with_context(|| format!("write {}", file.display()))?;
+        opened.with_context(|| format!("write {}", file.display()))?;
         // An interrupted run leaves no empty chart.
-        if opened.metadata().is_ok_and(|it| it.is_file() && it.len() == 0) {
+        if is_new {
             std::fs::remove_file(file).with_context(|| format!("remove {}", file.display()))?;
         }
     }
