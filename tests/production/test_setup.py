@@ -80,10 +80,15 @@ class Setup(Hosts):
         left = host.run("find /etc/meros/cluster* /var/lib/meros/[abm]*/* 2>/dev/null || :")
         self.assertEqual((left, sleepers(host), dns_fallbacks(host)), ("", [], []))
 
+    def assert_output_is_rotated(self):
+        small = "find /var/lib/meros/agent -name stdout.1 -size +9M -execdir find stdout -size -1024k ';'"
+        wait_for("the rotation of both workers' output", lambda: self.three.run(small).split() == ["stdout"] * 2)
+
     def test_hosts_join_and_leave_and_a_backup_continues_the_cluster(self):
         with self.logs_on_failure():
             key = self.set_up_three_hosts()
             self.repeat_and_interrupt()
+            self.assert_output_is_rotated()
             self.remove_and_bring_back(ends_during_init=False)
             self.remove_and_bring_back(ends_during_init=True)
             self.leave_down_to_one_server()
@@ -127,9 +132,9 @@ class Setup(Hosts):
         self.assertEqual(one.run(f"{status} http://127.0.0.1:5080/state"), "401 ")
         self.assertEqual(meros(one, "job run -- id -un"), "meros-task\n")
 
-        run = "app run --cmd 'exec sleep 99999' --cpus 0.1 --replicas 2"
-        meros(one, f"{run} --name workers --constraint node.role==worker --constraint node.labels.rack==r1")
-        meros(one, f"{run} --name managers --constraint node.role==manager")
+        run = "app run --cmd 'seq $LINES; exec sleep 99999' --cpus 0.1 --replicas 2"
+        meros(one, f"{run} --name workers -e LINES=1500000 --constraint node.role==worker --constraint node.labels.rack==r1")
+        meros(one, f"{run} --name managers -e LINES=1 --constraint node.role==manager")
         self.assertEqual(set(tasks(one, "workers").values()), {three.address})
         self.assertEqual(set(tasks(one, "managers").values()), {one.address, two.address})
         return re.search(r"recovery key.*\n\n +(\S+)", output)[1]
