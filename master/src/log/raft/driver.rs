@@ -101,8 +101,9 @@ pub(super) struct Driver<M: StateMachine> {
     peers_info: BTreeMap<MemberId, PeerInfo>,
     /// Whether the members or their properties changed since they were published.
     membership_changed: bool,
-    /// The log's size since the last snapshot, and the size that triggers the next one.
-    log_bytes: usize,
+    /// What the log has gained since it was last truncated, and the size that triggers the next snapshot. All that it
+    /// has at the start counts.
+    pub(super) log_bytes: usize,
     log_bytes_max: usize,
     compacting: bool,
 }
@@ -157,8 +158,7 @@ impl<M: StateMachine> Driver<M> {
             // Before writing: a former leader should stop acting even if its disk is slow.
             self.publish_status();
             if let Some(write) = ready.write {
-                let data = |entry: &meros_proto::raft::Entry| prost::Message::encoded_len(entry);
-                self.log_bytes += write.entries.iter().map(data).sum::<usize>();
+                self.log_bytes += bytes_of(&write.entries);
                 if let Some(snapshot) = &write.snapshot {
                     // Before writing, because that truncates the log.
                     self.restore(snapshot)?;
@@ -378,6 +378,10 @@ impl<M: StateMachine> Driver<M> {
             self.senders.status.send_replace(status);
         }
     }
+}
+
+pub(super) fn bytes_of(entries: &[meros_proto::raft::Entry]) -> usize {
+    entries.iter().map(prost::Message::encoded_len).sum()
 }
 
 fn log_bytes_max<M: StateMachine>(snapshot: &Snapshot) -> usize {

@@ -137,6 +137,30 @@ async fn a_long_log_is_cut_after_a_snapshot() {
     stop((node, thread)).await;
 }
 
+#[tokio::test]
+async fn a_log_that_has_grown_over_several_restarts_is_cut_too() {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    create_files(dir.path());
+    let (mut ops, mut committed) = (vec![created()], 0);
+    // Each run writes 5 MB.
+    for _ in 0..4 {
+        let (node, term, thread) = start(dir.path());
+        ops.extend((0..50).flat_map(|_| [admitted(1, 100_000), removed(1)]));
+        let mut log = LeaderLog::new(node.clone(), term);
+        log.commit(ops[committed..].to_vec()).expect("room on the disk");
+        committed = ops.len();
+        stop((node, thread)).await;
+    }
+    let (node, _, thread) = start(dir.path());
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
+    while std::fs::metadata(dir.path().join("log")).expect("it is there").len() > 16 << 20 {
+        assert!(tokio::time::Instant::now() < deadline, "the log stays long");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(Ok(state(&node)), State::fold(&ops));
+    stop((node, thread)).await;
+}
+
 #[test]
 fn an_invalid_entry_or_snapshot_stops_the_member() {
     let mut registry = open(&Snapshot::default()).expect("it is empty");
