@@ -25,11 +25,19 @@ pub(super) struct Candidates {
     pub(super) clients: BTreeSet<NodeIx>,
     /// Agents to offer to one client each.
     pub(super) pairs: Vec<(AgentIx, NodeIx)>,
-    /// Clients that have got a sample: when they get more, and the number of that sample.
-    sampled: BTreeMap<NodeIx, (Mono, usize)>,
+    /// Clients that have got a sample.
+    sampled: BTreeMap<NodeIx, NextSample>,
     rests: BTreeSet<(Mono, NodeIx)>,
     delayed: BTreeMap<AgentIx, ReleaseDelay>,
     releases: BTreeSet<(Mono, AgentIx)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NextSample {
+    pub(super) due: Mono,
+    pub(super) number: usize,
+    /// The client has used an offer since the last one.
+    pub(super) is_earned: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -50,22 +58,27 @@ impl Candidates {
     }
 
     /// Offers `agents` to the client. The `next` sample is due as given, unless an earlier one has promised more.
-    pub(super) fn add_sample(&mut self, client: NodeIx, agents: &[AgentIx], next: (Mono, usize)) {
+    pub(super) fn add_sample(&mut self, client: NodeIx, agents: &[AgentIx], next: NextSample) {
         self.pairs.extend(agents.iter().map(|agent| (*agent, client)));
-        self.rests.insert((self.sampled.entry(client).or_insert(next).0, client));
+        self.rests.insert((self.sampled.entry(client).or_insert(next).due, client));
     }
 
-    /// Takes a client whose next sample is due, with that sample's number.
-    pub(super) fn take_sampled(&mut self, now: Mono) -> Option<(NodeIx, usize)> {
+    /// The client has used an offer.
+    pub(super) fn earn_sample(&mut self, client: NodeIx) {
+        self.sampled.entry(client).and_modify(|next| next.is_earned = true);
+    }
+
+    /// Takes a client whose next sample is due.
+    pub(super) fn take_sampled(&mut self, now: Mono) -> Option<(NodeIx, NextSample)> {
         let &(_, client) = self.rests.first().filter(|(due, _)| *due <= now)?;
         self.rests.pop_first();
-        Some((client, self.sampled.remove(&client)?.1))
+        Some((client, self.sampled.remove(&client)?))
     }
 
     /// The client needs no more than its sample.
     pub(super) fn cancel_rest(&mut self, client: NodeIx) {
-        if let Some((due, _)) = self.sampled.remove(&client) {
-            self.rests.remove(&(due, client));
+        if let Some(next) = self.sampled.remove(&client) {
+            self.rests.remove(&(next.due, client));
         }
     }
 

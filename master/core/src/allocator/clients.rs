@@ -7,9 +7,10 @@ use meros_proto::time::Mono;
 use rand::seq::SliceRandom;
 
 use crate::allocator::Allocator;
+use crate::allocator::candidates::NextSample;
 use crate::allocator::node::NodeIx;
 use crate::allocator::quota::BudgetIx;
-use crate::allocator::revivals::{Revivals, SAMPLES};
+use crate::allocator::revivals::{Revivals, SAMPLES, SAMPLES_FOR_ALL};
 use crate::arena::{Dense, FrameworkIx};
 use crate::constraints::OfferConstraints;
 use crate::model::Capabilities;
@@ -170,8 +171,9 @@ impl Allocator {
     }
 
     pub(super) fn note_offer_used(&mut self, framework: FrameworkIx, role: &Role) {
-        if let Some(client) = self.known_client(framework, role).and_then(|it| self.client_mut(it))
-        {
+        let Some(index) = self.known_client(framework, role) else { return };
+        self.candidates.earn_sample(index);
+        if let Some(client) = self.client_mut(index) {
             client.revivals.earn();
         }
     }
@@ -268,8 +270,12 @@ impl Allocator {
     }
 
     pub(super) fn offer_due_samples(&mut self, now: Mono) {
-        while let Some((index, number)) = self.candidates.take_sampled(now) {
-            self.offer_sample(now, index, number);
+        while let Some((index, next)) = self.candidates.take_sampled(now) {
+            if next.is_earned || next.number < SAMPLES_FOR_ALL {
+                self.offer_sample(now, index, next.number);
+            } else {
+                self.candidates.add_client(index);
+            }
         }
     }
 
@@ -281,7 +287,8 @@ impl Allocator {
         };
         let mut agents = Vec::from_iter(self.open.iter());
         let (sample, _) = agents.partial_shuffle(&mut self.rng, size);
-        self.candidates.add_sample(index, sample, (now + pause, number + 1));
+        let next = NextSample { due: now + pause, number: number + 1, is_earned: false };
+        self.candidates.add_sample(index, sample, next);
     }
 
     fn clear_refusals(&mut self, client: NodeIx) {

@@ -18,8 +18,15 @@ pub(super) const PAUSE_PER_AGENT: Duration = Duration::from_micros(40);
 
 /// A revival first offers so many agents, if more than twice as many have free resources. The pause after
 /// each sample is long enough for a framework to store its launches, and to suppress its offers.
-pub(super) const SAMPLES: [(usize, Duration); 2] =
-    [(256, Duration::from_millis(100)), (1_536, Duration::from_millis(400))];
+pub(super) const SAMPLES: [(usize, Duration); 3] = [
+    (256, Duration::from_millis(100)),
+    (1_536, Duration::from_millis(400)),
+    (1_536, Duration::from_millis(500)),
+];
+
+/// Later samples are only for a client that has used an offer since the one before. Its SUPPRESS may be
+/// waiting behind its launches.
+pub(super) const SAMPLES_FOR_ALL: usize = 2;
 
 /// The revivals of one client.
 #[derive(Debug, Default)]

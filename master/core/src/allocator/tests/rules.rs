@@ -323,3 +323,22 @@ fn a_very_large_cluster_offers_a_second_sample_before_the_rest() {
     assert_eq!((counts[0], counts[2], counts.iter().sum::<usize>()), (256, 0, 4_000));
     assert!((1_280..=1_536).contains(&counts[1]), "{counts:?}");
 }
+
+#[test]
+fn a_framework_that_uses_its_samples_gets_a_third_and_all_agents_within_a_second() {
+    let mut bench = Bench::new();
+    (0..4_000).for_each(|number| _ = bench.agent(number, "cpus:1;mem:100"));
+    let framework = bench.framework(0, "*");
+    bench.round().iter().for_each(|offer| bench.give_back(offer, HOUR));
+    assert_eq!(bench.round(), []);
+    bench.tell(AllocatorInput::Revived { framework, role: role("*") });
+    let counts = [0, 100, 400, 499, 1].map(|millis| {
+        bench.wait(Duration::from_millis(millis));
+        let offers = bench.round();
+        offers.iter().for_each(|offer| bench.give_back(offer, HOUR));
+        bench.tell(AllocatorInput::OfferUsed { framework, role: role("*") });
+        offers.len()
+    });
+    assert_eq!((counts[3], counts.iter().sum::<usize>()), (0, 4_000));
+    assert!((1..=1_536).contains(&counts[2]) && counts[4] > 0, "{counts:?}");
+}
