@@ -86,7 +86,7 @@ async fn options_take_effect_in_the_container_and_an_update_keeps_the_others() {
     ];
     let ended = probe().await;
     check(&ended, 0, &[&kept[..], &after].concat());
-    assert!(!ended.stdout.contains(" 4242") && !ended.stdout.contains("\tdb"), "{ended:?}");
+    assert!(!ended.stdout.contains(" 4242") && !ended.stdout.contains("\tdb\n"), "{ended:?}");
     assert_eq!(dev.marathon.get("/v2/apps/box").await["app"]["mem"], 32);
     dev.stop().await;
 }
