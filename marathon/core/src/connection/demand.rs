@@ -180,16 +180,6 @@ impl Demand {
     }
 }
 
-/// The place of a SUPPRESS among a batch's effects. While it waited behind hundreds of launches, the master would
-/// offer more agents. It stays behind the calls that would undo it.
-fn before_launches(effects: &[Effect]) -> usize {
-    let undoes =
-        |it: &Effect| matches!(it, Effect::Call(Call::ChangeRoles { .. } | Call::Revive { .. }));
-    let launches = |it: &Effect| matches!(it, Effect::Call(Call::Accept { .. }));
-    let from = effects.iter().rposition(undoes).map_or(0, |at| at + 1);
-    effects[from..].iter().position(launches).map_or(effects.len(), |at| from + at)
-}
-
 impl Marathon {
     /// Revives the roles for which something new waits, suppresses those for which nothing does.
     pub(crate) fn revive_or_suppress(&mut self, now: Now, out: &mut Out) {
@@ -232,13 +222,12 @@ impl Marathon {
             .filter(|role| self.config.suppress_offers && !demand.suppressed.contains(*role));
         let suppress: Vec<String> = idle.cloned().collect();
         demand.suppressed.extend(suppress.iter().cloned());
-        if !suppress.is_empty() {
-            let at = before_launches(&out.effects);
-            out.effects.insert(at, Effect::Call(Call::Suppress { roles: suppress }));
-        }
         if !revive.is_empty() {
             self.forget_held_up_offers();
             out.effect(Effect::Call(Call::Revive { roles: revive }));
+        }
+        if !suppress.is_empty() {
+            out.effect(Effect::Call(Call::Suppress { roles: suppress }));
         }
     }
 

@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(calls[0], change);
         let revive = Call::Revive { roles: roles(&["dev"]) };
         let suppress = Call::Suppress { roles: roles(&["*"]) };
-        assert_eq!(calls[calls.len() - 2..], [suppress, revive]);
+        assert_eq!(calls[calls.len() - 2..], [revive, suppress]);
         let (calls, ..) = batch(&mut marathon, vec![put("/b", "*")]);
         assert_eq!(calls, [Call::Revive { roles: roles(&["*"]) }]);
         assert_eq!(batch(&mut marathon, Vec::new()).0, [], "nothing is new");

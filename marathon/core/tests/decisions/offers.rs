@@ -70,22 +70,6 @@ fn offers_are_not_turned_off_where_that_is_not_wanted() {
 }
 
 #[test]
-fn offers_are_turned_off_before_the_last_launches_are_sent() {
-    let mut world = World::new(1, 3);
-    world.run_for(Duration::from_secs(10));
-    world.calls.clear();
-    world.put(app("/a", 3)).unwrap();
-    world.run_until_deployed();
-    let order = world.calls.iter().filter_map(|call| match call {
-        Call::Revive { .. } => Some("revive"),
-        Call::Suppress { .. } => Some("suppress"),
-        Call::Accept { .. } => Some("accept"),
-        _ => None,
-    });
-    assert_eq!(Vec::from_iter(order), ["revive", "suppress", "accept", "accept", "accept"]);
-}
-
-#[test]
 fn port_zero_means_any_port_also_with_require_ports() {
     let mut world = World::new(1, 1);
     let mut spec = app("/a", 2);
