@@ -101,9 +101,7 @@ pub(super) struct Driver<M: StateMachine> {
     peers_info: BTreeMap<MemberId, PeerInfo>,
     /// Whether the members or their properties changed since they were published.
     membership_changed: bool,
-    /// What the log has gained since it was last truncated, and the size that triggers the next snapshot. All that it
-    /// has at the start counts.
-    pub(super) log_bytes: usize,
+    /// The growth of the log that triggers the next snapshot.
     log_bytes_max: usize,
     compacting: bool,
 }
@@ -134,7 +132,6 @@ impl<M: StateMachine> Driver<M> {
             next_request: 0,
             peers_info: BTreeMap::new(),
             membership_changed: true,
-            log_bytes: 0,
             log_bytes_max: log_bytes_max::<M>(snapshot),
             compacting: false,
         }
@@ -158,7 +155,6 @@ impl<M: StateMachine> Driver<M> {
             // Before writing: a former leader should stop acting even if its disk is slow.
             self.publish_status();
             if let Some(write) = ready.write {
-                self.log_bytes += bytes_of(&write.entries);
                 if let Some(snapshot) = &write.snapshot {
                     // Before writing, because that truncates the log.
                     self.restore(snapshot)?;
@@ -173,7 +169,7 @@ impl<M: StateMachine> Driver<M> {
         if std::mem::take(&mut self.membership_changed) {
             self.publish_membership();
         }
-        let is_long = self.log_bytes > self.log_bytes_max;
+        let is_long = self.storage.log_growth() > self.log_bytes_max;
         if (is_long || self.group.wants_snapshot()) && !self.compacting {
             self.begin_snapshot();
         }
@@ -248,7 +244,6 @@ impl<M: StateMachine> Driver<M> {
             Ok(snapshot) if snapshot.index < self.storage.snapshots().newest() => Ok(()),
             Ok(snapshot) => {
                 self.log_bytes_max = log_bytes_max::<M>(&snapshot);
-                self.log_bytes = 0;
                 let kept =
                     if self.group.is_alone() { 0 } else { (M::LOG_BYTES / KEPT_FRACTION) as u64 };
                 let (ballot, entries) = self.group.compact(snapshot, kept);
@@ -378,10 +373,6 @@ impl<M: StateMachine> Driver<M> {
             self.senders.status.send_replace(status);
         }
     }
-}
-
-pub(super) fn bytes_of(entries: &[meros_proto::raft::Entry]) -> usize {
-    entries.iter().map(prost::Message::encoded_len).sum()
 }
 
 fn log_bytes_max<M: StateMachine>(snapshot: &Snapshot) -> usize {

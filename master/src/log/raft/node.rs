@@ -20,9 +20,7 @@ use meros_runtime::clock::Clock;
 use meros_runtime::tls::identity::Identities;
 use tokio::sync::{oneshot, watch};
 
-use super::driver::{
-    CAUGHT_UP_WITHIN, Driver, LeaderLease, Membership, PeerInfo, StatusSenders, bytes_of,
-};
+use super::driver::{CAUGHT_UP_WITHIN, Driver, LeaderLease, Membership, PeerInfo, StatusSenders};
 use super::inbox::{GroupInbox, GroupInput};
 use super::peers::Peers;
 use super::state_machine::StateMachine;
@@ -148,7 +146,7 @@ impl<M: StateMachine> Node<M> {
         let (storage, saved) = MemberStorage::open(folder, group)?;
         let snapshot = saved.snapshot.clone();
         let state_machine = open(&snapshot).map_err(invalid)?;
-        let (id, log_bytes) = (saved.member, bytes_of(&saved.entries));
+        let id = saved.member;
         let (seed, _) = uuid::Uuid::new_v4().as_u64_pair();
         let member = Group::new(SETTINGS, saved, seed).map_err(|bad| invalid(bad.to_string()))?;
         let inbox = GroupInbox::new(state_machine.snapshot_transfer());
@@ -169,7 +167,6 @@ impl<M: StateMachine> Node<M> {
         let (sole_member_term, lease) =
             (Arc::clone(&driver.sole_member_term), Arc::clone(&driver.lease));
         let clock = driver.clock;
-        driver.log_bytes = log_bytes;
         driver.update_peer(id, peer_info);
         driver.process().map_err(io)?;
         let driver = Mutex::new(driver);

@@ -31,6 +31,7 @@ pub enum StorageError {
 pub(super) struct MemberStorage {
     member: MemberId,
     log: LogFile<LogRecord>,
+    log_growth: usize,
     snapshots: Snapshots,
 }
 
@@ -90,7 +91,8 @@ impl MemberStorage {
                 .ok_or_else(|| inconsistent("the snapshot is not whole"))?;
             snapshots = Snapshots::of(folder, group, saved.snapshot.index);
         }
-        Ok((Self { member: saved.member, log, snapshots }, saved))
+        let log_growth = bytes_of(&saved.entries);
+        Ok((Self { member: saved.member, log, log_growth, snapshots }, saved))
     }
 
     /// Returns once `write` is durable.
@@ -98,15 +100,22 @@ impl MemberStorage {
         let Write { snapshot, ballot, entries } = write;
         if let Some(snapshot) = snapshot {
             self.snapshots.write(&snapshot)?;
-            return self.log.rewrite(&records(self.member, ballot, entries));
+            return self.truncate_log(ballot, entries);
         }
+        self.log_growth += bytes_of(&entries);
         let entries = entries.into_iter().map(LogRecord::Entry);
         self.log.commit(std::iter::once(LogRecord::Ballot(ballot)).chain(entries).collect())
     }
 
     /// Replaces the log by the entries after a snapshot.
     pub(super) fn truncate_log(&mut self, ballot: Ballot, entries: Vec<Entry>) -> io::Result<()> {
+        self.log_growth = 0;
         self.log.rewrite(&records(self.member, ballot, entries))
+    }
+
+    /// The bytes of entries that the log has gained since it was last truncated. All that it had when it was opened count.
+    pub(super) fn log_growth(&self) -> usize {
+        self.log_growth
     }
 
     pub(super) fn snapshots(&self) -> Snapshots {
@@ -133,6 +142,10 @@ impl Snapshots {
         }
         Ok(())
     }
+}
+
+fn bytes_of(entries: &[Entry]) -> usize {
+    entries.iter().map(prost::Message::encoded_len).sum()
 }
 
 fn log_name(group: &str) -> String {
