@@ -306,39 +306,35 @@ fn a_revival_in_a_large_cluster_offers_a_sample_and_then_the_rest_if_that_is_sti
     }
 }
 
-#[test]
-fn a_very_large_cluster_offers_a_second_sample_before_the_rest() {
+/// Revives a framework among 4,000 agents, and counts its offers after each pause, in milliseconds.
+fn offers_after_revive<const N: usize>(pauses: [u64; N], uses_offers: bool) -> [usize; N] {
     let mut bench = Bench::new();
     (0..4_000).for_each(|number| _ = bench.agent(number, "cpus:1;mem:100"));
     let framework = bench.framework(0, "*");
     bench.round().iter().for_each(|offer| bench.give_back(offer, HOUR));
     assert_eq!(bench.round(), []);
     bench.tell(AllocatorInput::Revived { framework, role: role("*") });
-    let counts = [0, 100, 399, 1].map(|millis| {
+    pauses.map(|millis| {
         bench.wait(Duration::from_millis(millis));
         let offers = bench.round();
         offers.iter().for_each(|offer| bench.give_back(offer, HOUR));
+        if uses_offers {
+            bench.tell(AllocatorInput::OfferUsed { framework, role: role("*") });
+        }
         offers.len()
-    });
+    })
+}
+
+#[test]
+fn a_very_large_cluster_offers_a_second_sample_before_the_rest() {
+    let counts = offers_after_revive([0, 100, 399, 1], false);
     assert_eq!((counts[0], counts[2], counts.iter().sum::<usize>()), (256, 0, 4_000));
     assert!((1_280..=1_536).contains(&counts[1]), "{counts:?}");
 }
 
 #[test]
 fn a_framework_that_uses_its_samples_gets_a_third_and_all_agents_within_a_second() {
-    let mut bench = Bench::new();
-    (0..4_000).for_each(|number| _ = bench.agent(number, "cpus:1;mem:100"));
-    let framework = bench.framework(0, "*");
-    bench.round().iter().for_each(|offer| bench.give_back(offer, HOUR));
-    assert_eq!(bench.round(), []);
-    bench.tell(AllocatorInput::Revived { framework, role: role("*") });
-    let counts = [0, 100, 400, 499, 1].map(|millis| {
-        bench.wait(Duration::from_millis(millis));
-        let offers = bench.round();
-        offers.iter().for_each(|offer| bench.give_back(offer, HOUR));
-        bench.tell(AllocatorInput::OfferUsed { framework, role: role("*") });
-        offers.len()
-    });
+    let counts = offers_after_revive([0, 100, 400, 499, 1], true);
     assert_eq!((counts[3], counts.iter().sum::<usize>()), (0, 4_000));
     assert!((1..=1_536).contains(&counts[2]) && counts[4] > 0, "{counts:?}");
 }
