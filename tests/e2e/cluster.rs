@@ -76,8 +76,8 @@ impl Dev {
 
     /// The same, but the log may contain warnings with these words.
     pub(crate) async fn stop_allowing(mut self, allowed: &[&str]) -> Home {
-        let groups =
-            self.agents.iter().flat_map(|agent| cgroups_of(agent.address.port())).collect();
+        let ports = self.agents.iter().map(|agent| agent.address.port());
+        let groups = ports.flat_map(|port| cgroups_of(self.home.path(), port)).collect();
         self.process.signal(Signal::INT);
         let ended = self.process.ended().await;
         assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -211,7 +211,7 @@ impl Roles {
     /// The same, but the master's log may contain warnings with these words.
     pub(crate) async fn stop_allowing(self, allowed: &[&str]) {
         let ports = self.agents.iter().map(|agent| agent.api.address.port());
-        let groups = ports.flat_map(cgroups_of).collect();
+        let groups = ports.flat_map(|port| cgroups_of(self.home.path(), port)).collect();
         for agent in self.agents {
             agent.stop().await;
         }

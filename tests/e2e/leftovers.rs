@@ -69,12 +69,11 @@ fn every_process(wanted: impl Fn(&Path) -> bool) -> Vec<Found> {
         .collect()
 }
 
-/// The cgroups of the running agent that listens on this port. Call this before it stops:
-/// afterwards another test may use the port.
+/// The cgroups of the running agent that listens on this port and works below `dir`. Call this before it stops.
 ///
-/// An agent that was killed in an earlier run may have left cgroups with the same port. They are
-/// skipped, because no launcher is in any of them.
-pub(crate) fn cgroups_of(port: u16) -> Vec<PathBuf> {
+/// Agents of other tests can have the same port on another address, and killed ones may have left
+/// cgroups with it. They are skipped, because their launcher doesn't refer to `dir`.
+pub(crate) fn cgroups_of(dir: &Path, port: u16) -> Vec<PathBuf> {
     let begins = format!("agent-{port}-");
     let root = Path::new("/sys/fs/cgroup");
     let hierarchies = fs::read_dir(root).into_iter().flatten().filter_map(Result::ok);
@@ -83,9 +82,10 @@ pub(crate) fn cgroups_of(port: u16) -> Vec<PathBuf> {
     let mut groups: Vec<PathBuf> =
         groups.filter_map(Result::ok).map(|group| group.path()).collect();
     groups.retain(|group| name(group).starts_with(&begins));
+    let own: Vec<String> = processes_of(dir).iter().map(|it| it.pid.to_string()).collect();
     let has_launcher = |group: &PathBuf| {
         let inside = fs::read_to_string(group.join("launcher/cgroup.procs"));
-        inside.is_ok_and(|processes| !processes.is_empty())
+        inside.is_ok_and(|pids| pids.lines().any(|pid| own.iter().any(|it| it == pid)))
     };
     let live: Vec<String> = groups.iter().filter(|group| has_launcher(group)).map(name).collect();
     groups.retain(|group| live.contains(&name(group)));

@@ -117,7 +117,7 @@ async fn tasks_of_an_agent_that_leaves_restart_elsewhere() {
     deployed(&marathon.api, &widened).await;
 
     let agent = roles.agents.remove(0);
-    let groups = cgroups_of(agent.api.address.port());
+    let groups = cgroups_of(roles.home.path(), agent.api.address.port());
     agent.stop().await;
     assert!(groups.iter().all(|group| !group.exists()), "{groups:?}");
     registered(&roles.master.api, 1).await;

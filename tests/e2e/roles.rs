@@ -33,10 +33,13 @@ async fn each_role_stops_gracefully_after_a_signal() {
     for task in &tasks {
         assert_eq!(processes_of_task(task).len(), 1, "{task} runs on");
     }
+    let of_task = format!("/proc/{}/cgroup", processes_of_task(&tasks[0])[0].pid);
+    let has_cgroups = std::fs::read_to_string(of_task).expect("it runs").contains("/meros/agent-");
     // An agent leaves the cluster: it ends its tasks and deregisters.
     for left in [1, 0] {
         let agent = roles.agents.remove(0);
-        let mut groups = cgroups_of(agent.api.address.port());
+        let mut groups = cgroups_of(roles.home.path(), agent.api.address.port());
+        assert_eq!(!groups.is_empty(), has_cgroups);
         agent.stop().await;
         registered(&roles.master.api, left).await;
         groups.retain(|group| group.exists());

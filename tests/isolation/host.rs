@@ -257,7 +257,7 @@ impl Host {
         }
         let instance = fs::read_to_string(self.home.join("agent/launcher.instance"))
             .expect("the agent wrote it");
-        let mut cgroups = leftovers::cgroups_of(self.agent.api.address.port());
+        let mut cgroups = leftovers::cgroups_of(self.home.path(), self.agent.api.address.port());
         cgroups.retain(|group| group.ends_with(&instance));
         leaks::until_idle(&self.home, self.agent.process.pid(), &cgroups).await;
         self.frameworks.clear();

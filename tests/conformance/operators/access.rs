@@ -83,7 +83,7 @@ async fn requests_without_credentials_are_refused_where_they_are_required() {
     assert_eq!(read_as(&agent.api, "/state", "").await.0, 401);
     assert_eq!(read_as(&agent.api, "/health", "").await.0, 200);
     assert_eq!(read_as(&agent.api, "/state", BOB).await.0, 200);
-    let groups = cgroups_of(agent.api.address.port()).into_iter().collect();
+    let groups = cgroups_of(home.path(), agent.api.address.port());
     agent.stop().await;
     master.stop().await;
     home.assert_nothing_left(groups);
@@ -164,7 +164,7 @@ async fn a_task_without_a_user_is_authorized_with_its_frameworks_user() {
         "{status}"
     );
     drop(scheduler);
-    let groups = cgroups_of(agent.api.address.port()).into_iter().collect();
+    let groups = cgroups_of(home.path(), agent.api.address.port());
     agent.stop().await;
     master.stop().await;
     home.assert_nothing_left(groups);
@@ -220,7 +220,7 @@ async fn start_guarded_cluster(home: &Home) -> (Role, Role) {
 }
 
 async fn leave(home: Home, master: Role, agent: Role) {
-    let groups = cgroups_of(agent.api.address.port()).into_iter().collect();
+    let groups = cgroups_of(home.path(), agent.api.address.port());
     agent.stop().await;
     master.stop().await;
     home.assert_nothing_left(groups);

@@ -80,7 +80,7 @@ async fn a_log_file_is_listed_and_read() {
         assert_eq!((&state["log_dir"], &state["flags"]["log_dir"]), (&json!(logs), &json!(logs)));
     }
     assert!(std::path::Path::new(&logs).join("meros-agent.log").exists());
-    let groups = cgroups_of(agent.api.address.port()).into_iter().collect();
+    let groups = cgroups_of(home.path(), agent.api.address.port());
     agent.stop().await;
     master.stop().await;
     home.assert_nothing_left(groups);

@@ -77,7 +77,7 @@ async fn an_executor_authenticates_with_its_token() {
     assert_eq!(call("a", None).await.0, 401);
     assert_eq!(call("a", Some(&format!("{own}x"))).await.0, 401);
     scheduler.accepted(json!({"type": "TEARDOWN"})).await;
-    let groups = cgroups_of(agent.api.address.port()).into_iter().collect();
+    let groups = cgroups_of(home.path(), agent.api.address.port());
     agent.stop().await;
     master.stop().await;
     home.assert_nothing_left(groups);
