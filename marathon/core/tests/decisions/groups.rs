@@ -85,4 +85,11 @@ fn a_refusal_for_the_limit_of_apps_names_empty_groups() {
     let refused = world.put(idle("/shop/two/web"));
     let Err(ChangeError::Invalid(why)) = refused else { panic!("{refused:?}") };
     assert!(why[0].message.contains("Empty groups count too, and it has 1"), "{why:?}");
+
+    let spec = serde_json::json!({"privileges": ["host"], "limits": {"apps": 1}, "removing": true});
+    world.objects.put(Object { key: Key::of::<Namespace>("", "shop"), spec, ..Object::default() });
+    world.run_for(Duration::from_secs(1));
+    let refused = world.put(idle("/shop/two/web"));
+    let Err(ChangeError::Invalid(why)) = refused else { panic!("{refused:?}") };
+    assert_eq!(why[0].message, "the namespace shop is being removed");
 }
