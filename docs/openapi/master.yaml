@@ -204,6 +204,7 @@ paths:
       parameters:
       - {$ref: '#/components/parameters/framework_id'}
       - {$ref: '#/components/parameters/role'}
+      - {name: roles, in: query, schema: {type: boolean, default: true}, description: 'With false, `roles` is empty, and the answer is faster in a large cluster'}
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Explanation'}}}}
         default: {$ref: '#/components/responses/Error'}

@@ -60,6 +60,13 @@ async fn the_masters_older_endpoints_answer_under_all_their_names() {
     assert_eq!(list(&one["slaves"]).len(), 1);
     assert_eq!(dev.master.get("/slaves?slave_id=none").await["slaves"], json!([]));
     assert_eq!(dev.master.get("/slaves?usable=false").await["slaves"], json!([]));
+    let framework = dev.master.get("/frameworks?tasks=false").await["frameworks"][0].take();
+    assert_eq!(framework["tasks"], json!([]));
+    assert_eq!(framework["used_resources"]["cpus"], one["slaves"][0]["used_resources"]["cpus"]);
+    for (query, roles) in [("", 1), ("&roles=false", 0)] {
+        let path = format!("/why?framework_id={}{query}", text(&framework["id"]));
+        assert_eq!(list(&has(&dev.master, &path, &["/demands"]).await["roles"]).len(), roles);
+    }
     for path in ["/tasks?order=asc&limit=-1", "/master/tasks.json", "/tasks?limit=1&offset=0"] {
         assert_eq!(
             has(&dev.master, path, &["/tasks/0/slave_id"]).await["tasks"][0]["id"],

@@ -31,11 +31,11 @@ pub struct Explanation {
 }
 
 impl Master {
-    pub(crate) fn explain(&mut self, now: Now, id: &FrameworkId) -> Answer {
+    pub(crate) fn explain(&mut self, now: Now, id: &FrameworkId, has_roles: bool) -> Answer {
         let Some((index, framework)) = self.frameworks.find(id) else {
             return Answer::Refused(Refusal::NoSuchFramework);
         };
-        let roles = self.allocator.explain(now, index);
+        let roles = if has_roles { self.allocator.explain(now, index) } else { Vec::new() };
         let named = roles.iter().flat_map(|role| &role.examples).filter_map(|(_, index)| {
             let agent = self.agents.get(*index)?;
             Some((*index, (agent.id.clone(), Arc::clone(&agent.spec.hostname))))

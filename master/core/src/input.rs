@@ -137,6 +137,8 @@ pub enum Input {
     Whitelist { hosts: Option<BTreeSet<String>> },
     /// Requests an explanation of the offers that a framework gets or doesn't get.
     Explain { reply: ReplyTo, framework: FrameworkId },
+    /// The same without the roles, for each of which every agent is judged.
+    ExplainDemand { reply: ReplyTo, framework: FrameworkId },
     /// Sets weights of roles; others keep theirs.
     UpdateWeights {
         caller: Caller,
@@ -161,6 +163,8 @@ pub enum Input {
     ViewAgent { reply: ReplyTo, agent: AgentId },
     /// Requests a snapshot of the master's state.
     View { reply: ReplyTo },
+    /// The same without the tasks of registered frameworks, which are most of the work.
+    ViewWithoutTasks { reply: ReplyTo },
     /// Requests a snapshot and all later changes. The answer is
     /// [`Effect::Watching`](crate::Effect::Watching).
     Watch { watcher: WatcherRef },

@@ -265,7 +265,11 @@ impl Core for Master {
                 self.allocator.handle(now, AllocatorInput::Whitelisted { hosts });
             }
             Input::Explain { reply, framework } => {
-                let answer = self.explain(now, &framework);
+                let answer = self.explain(now, &framework, true);
+                out.effect(Effect::Reply { to: reply, answer });
+            }
+            Input::ExplainDemand { reply, framework } => {
+                let answer = self.explain(now, &framework, false);
                 out.effect(Effect::Reply { to: reply, answer });
             }
             Input::UpdateWeights { reply, weights, .. } => {
@@ -293,6 +297,10 @@ impl Core for Master {
             Input::View { reply } => {
                 let answer = Answer::View(Arc::new(self.snapshot(now)));
                 out.effect(Effect::Reply { to: reply, answer });
+            }
+            Input::ViewWithoutTasks { reply } => {
+                let snapshot = self.snapshot_with(now, Self::view_without_tasks);
+                out.effect(Effect::Reply { to: reply, answer: Answer::View(Arc::new(snapshot)) });
             }
         }
     }

@@ -267,6 +267,14 @@ impl CallCounters {
 
 impl Master {
     pub(crate) fn snapshot(&mut self, now: Now) -> Snapshot {
+        self.snapshot_with(now, Self::view_of_framework)
+    }
+
+    pub(crate) fn snapshot_with(
+        &mut self,
+        now: Now,
+        view: fn(&Self, &Framework) -> FrameworkView,
+    ) -> Snapshot {
         let unmet_demand = self.unmet_demand(now);
         let agents = self.agents.views(self.registry.state());
         let frameworks = self.frameworks.by_id.values();
@@ -280,7 +288,7 @@ impl Master {
             started: self.started,
             taken: now.wall,
             frameworks: frameworks
-                .filter_map(|index| Some(self.view_of_framework(self.frameworks.all.get(*index)?)))
+                .filter_map(|index| Some(view(self, self.frameworks.all.get(*index)?)))
                 .collect(),
             completed_frameworks: self.frameworks.completed.iter().cloned().collect(),
             agents,
@@ -303,6 +311,15 @@ impl Master {
     }
 
     pub(crate) fn view_of_framework(&self, framework: &Framework) -> FrameworkView {
+        FrameworkView {
+            tasks: TaskList(framework.tasks.clone()),
+            unreachable_tasks: Arc::clone(&framework.unreachable),
+            completed_tasks: Arc::clone(&framework.completed),
+            ..self.view_without_tasks(framework)
+        }
+    }
+
+    pub(crate) fn view_without_tasks(&self, framework: &Framework) -> FrameworkView {
         let connected = framework.stream().is_some();
         let offers = framework.offers.iter();
         FrameworkView {
@@ -316,22 +333,12 @@ impl Master {
             unregistered: framework.unregistered,
             used: framework.used.clone(),
             offered: framework.offered.clone(),
-            tasks: TaskList(framework.tasks.clone()),
-            unreachable_tasks: Arc::clone(&framework.unreachable),
-            completed_tasks: Arc::clone(&framework.completed),
-            offers: offers
-                .filter_map(|number| Some(Arc::clone(&self.offers.get(*number)?.offer)))
-                .collect(),
-        }
-    }
-
-    /// The same without tasks, for watchers, which get tasks separately.
-    pub(crate) fn view_without_tasks(&self, framework: &Framework) -> FrameworkView {
-        FrameworkView {
             tasks: TaskList::default(),
             unreachable_tasks: Arc::default(),
             completed_tasks: Arc::default(),
-            ..self.view_of_framework(framework)
+            offers: offers
+                .filter_map(|number| Some(Arc::clone(&self.offers.get(*number)?.offer)))
+                .collect(),
         }
     }
 

@@ -46,7 +46,8 @@ pub(super) async fn may(
     if api.guard.permits_all(caller) {
         return Ok(true);
     }
-    let Answer::View(snapshot) = api.ask(false, |reply| Input::View { reply }).await? else {
+    let Answer::View(snapshot) = api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await?
+    else {
         return Ok(false);
     };
     let found = snapshot.frameworks.iter().find(|known| known.id == *framework);

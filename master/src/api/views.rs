@@ -96,7 +96,7 @@ fn render_all(source: &ViewSource, mut waiting: mpsc::Receiver<(ViewRequest, Rep
         while let Ok(next) = waiting.try_recv() {
             batch.push(next);
         }
-        let snapshot = snapshot(source);
+        let snapshot = snapshot(source, batch.iter().any(|(wanted, _)| wanted.view.needs_tasks()));
         let mut done: Vec<(ViewRequest, Result<Rendered, Unavailable>)> = Vec::new();
         for (wanted, reply) in batch {
             let same = done.iter().find(|(other, _)| *other == wanted);
@@ -118,9 +118,10 @@ fn render_all(source: &ViewSource, mut waiting: mpsc::Receiver<(ViewRequest, Rep
 }
 
 /// Gets a snapshot from the core, or `None` if it is overloaded or stopped.
-fn snapshot(source: &ViewSource) -> Option<Arc<Snapshot>> {
+fn snapshot(source: &ViewSource, has_tasks: bool) -> Option<Arc<Snapshot>> {
     let (reply, answer) = source.connections.register_call();
-    if source.inbox.try_send(Input::View { reply }).is_err() {
+    let input = if has_tasks { Input::View { reply } } else { Input::ViewWithoutTasks { reply } };
+    if source.inbox.try_send(input).is_err() {
         source.connections.remove_call(reply);
         return None;
     }

@@ -17,7 +17,7 @@ use crate::api::request::Request;
 use crate::api::respond::Rejection;
 use crate::api::{Api, respond, routes, scheduler, teardown, why_demand};
 
-/// The role is optional.
+/// The role is optional. With `roles=false`, only demands, holds and preemptions are explained.
 pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return Rejection::method("GET", &request.method).into_response();
@@ -37,7 +37,12 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
         }
         Err(rejection) => return rejection.into_response(),
     }
-    match api.ask(false, |reply| Input::Explain { reply, framework }).await {
+    let has_roles = request.query.get("roles") != Some("false");
+    let input = |reply| match has_roles {
+        true => Input::Explain { reply, framework },
+        false => Input::ExplainDemand { reply, framework },
+    };
+    match api.ask(false, input).await {
         Ok(Answer::Explanation(mut why)) => {
             Viewer::new(&request.caller, &api.guard).narrow(Arc::make_mut(&mut why));
             let role = request.query.filled("role");

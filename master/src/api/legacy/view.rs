@@ -55,6 +55,11 @@ impl View {
     pub(crate) fn tasks(query: &Query) -> Self {
         Self::Tasks(task_page::Page::from_query(query))
     }
+
+    /// Whether its snapshot must have the frameworks' tasks.
+    pub(crate) fn needs_tasks(&self) -> bool {
+        !matches!(self, Self::Slaves { .. } | Self::Frameworks { has_tasks: false, .. })
+    }
 }
 
 /// Renders a view. May take long, so it must not run on a thread of the async runtime.

@@ -54,7 +54,7 @@ struct Preemption {
 impl Demands {
     /// Those of a framework; none if the master doesn't say.
     pub(crate) async fn read(master: &Api, framework: &str) -> Self {
-        master.get(&format!("/why?framework_id={framework}")).await.unwrap_or_default()
+        master.get(&format!("/why?framework_id={framework}&roles=false")).await.unwrap_or_default()
     }
 
     /// Sentences about the demand of an app or a run, and about preempted tasks that are its own.
