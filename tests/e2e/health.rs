@@ -82,12 +82,13 @@ async fn a_task_that_stops_answering_is_replaced_after_repeated_failures() {
     let kill = &told[3];
     assert_eq!((text(&kill["taskId"]), text(&kill["instanceId"])), (&*before[0], &*instance));
     assert_eq!(kill["reason"], "no answer within 1s");
-    let next = format!("{instance}._app.{}", number + 1);
+    // The next one fails if another test's task has its port.
+    let is_later = |id: &str| incarnation(id).0 == instance && incarnation(id).1 > number;
     until("a healthy replacement", async || {
         let tasks = tasks(&dev.marathon, "web").await;
-        let found = tasks
-            .iter()
-            .any(|task| task["id"] == *next && task["healthCheckResults"][0]["alive"] == true);
+        let found = tasks.iter().any(|task| {
+            is_later(text(&task["id"])) && task["healthCheckResults"][0]["alive"] == true
+        });
         if found { Ok(()) } else { Err(json!(tasks)) }
     })
     .await;
