@@ -177,6 +177,16 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
     cluster.take("starts", "").await;
 
     cluster.succeeds("backup restore nightly data-0 --replace").await;
+    until("the app's start", async || {
+        let app = cluster.marathon.api.get("/v2/apps/db").await["app"].take();
+        if app["tasksRunning"] == 1 {
+            return Ok(());
+        }
+        let queue =
+            cluster.marathon.api.get("/v2/queue?embed=blockers&embed=lastUnusedOffers").await;
+        Err(json!([app["tasks"], app["lastTaskFailure"], queue]))
+    })
+    .await;
     cluster.take("starts", "found clean").await;
     let new = cluster.data(2, "data-0").await;
     assert!(facts(&new) == expected, "{:?} for {:?}", facts(&new).0, expected.0);
