@@ -111,6 +111,20 @@ impl Master {
             return self.drop_agent_message(link, "Unregister", "its link is not registered", out);
         };
         out.effect(Effect::Notice(Notice::AgentUnregistered { agent: agent.id.clone(), reason }));
+        // The agent has ended its tasks, and starts none whose launch has crossed its message. After TASK_LOST, a
+        // framework couldn't rule out that such a task runs.
+        let is_staging = |(framework, task): &&(FrameworkIx, TaskId)| {
+            let live = self.frameworks.all.get(*framework).and_then(|it| it.tasks.get(task));
+            live.is_some_and(|it| it.task.state == TaskState::TaskStaging)
+        };
+        let dropped = MasterUpdate {
+            state: TaskState::TaskDropped,
+            reason: Reason::AgentRemoved,
+            message: "Agent was removed: the agent unregistered before it started the task",
+        };
+        for (framework, task) in Vec::from_iter(agent.tasks.iter().filter(is_staging).cloned()) {
+            self.lose_task(now, framework, &task, &dropped, out);
+        }
         self.remove_agent(now, index, "the agent unregistered", out);
     }
 

@@ -267,6 +267,18 @@ fn tasks_of_an_unregistered_agent_are_lost() {
 }
 
 #[test]
+fn a_launch_that_crosses_an_agents_leaving_is_dropped() {
+    let mut cluster = Cluster::new();
+    let (agent, _) = cluster.agent(TOTAL);
+    let (scheduler, seen) = cluster.subscribe(aware());
+    let late = launch(vec![task("t", &agent.id, "cpus:1;mem:128")]);
+    cluster.call(&scheduler, accept(&seen.offers(), vec![late], refuse(600.0)));
+    let seen = cluster.input(Input::AgentUnregister { link: agent.link, reason: String::new() });
+    assert_eq!((seen.statuses().len(), seen.made().state), (1, TaskState::TaskDropped));
+    assert!(cluster.view().frameworks[0].tasks.is_empty());
+}
+
+#[test]
 fn an_agent_that_lost_its_work_directory_replaces_its_former_registration() {
     let mut cluster = Cluster::new();
     let (_, agent) = cluster.running(aware());
