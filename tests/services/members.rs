@@ -149,18 +149,24 @@ impl Container {
     }
 }
 
-/// Waits until a page ends with `expected`.
-pub(crate) async fn gets(from: &Host, to: SocketAddr, expected: &str) {
-    let get = || -> io::Result<String> {
+/// One request. Bare connections in a row would overflow the queue of busybox's server, which holds about ten.
+pub(crate) fn fetch(from: &Host, to: SocketAddr) -> io::Result<String> {
+    from.run(|| {
         let (mut stream, mut page) =
             (TcpStream::connect_timeout(&to, CONNECT_TIMEOUT)?, String::new());
         stream.set_read_timeout(Some(Duration::from_secs(3)))?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
         stream.read_to_string(&mut page).map(|_| page)
-    };
-    until(&format!("{} to get {expected} from {to}", from.address), async || match from.run(get) {
-        Ok(page) if page.trim_end().ends_with(expected) => Ok(()),
-        other => Err(format!("{other:?}")),
+    })
+}
+
+/// Waits until a page ends with `expected`.
+pub(crate) async fn gets(from: &Host, to: SocketAddr, expected: &str) {
+    until(&format!("{} to get {expected} from {to}", from.address), async || {
+        match fetch(from, to) {
+            Ok(page) if page.trim_end().ends_with(expected) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
     })
     .await;
 }

@@ -159,7 +159,10 @@ async fn a_service_leaves_out_the_members_of_a_silent_host_until_it_answers_agai
     uses_remote().await;
     far.shell("nft 'table ip cut { chain in { type filter hook input priority 0; udp dport 51871 drop; }; }'");
     until("only connections to this host", async || {
-        if (0..30).all(|_| client.connects(service)) { Ok(()) } else { Err("one was lost") }
+        (1..=30).try_for_each(|number| match members::fetch(&client.network, service) {
+            Ok(page) if page.ends_with("/web\n") => Ok(()),
+            other => Err(format!("{other:?} for request {number}")),
+        })
     })
     .await;
     far.shell("nft delete table ip cut");
