@@ -136,9 +136,8 @@ pub enum Input {
     /// Restricts offers to agents on these hosts; `None`: no restriction.
     Whitelist { hosts: Option<BTreeSet<String>> },
     /// Requests an explanation of the offers that a framework gets or doesn't get.
-    Explain { reply: ReplyTo, framework: FrameworkId },
-    /// The same without the roles, for each of which every agent is judged.
-    ExplainDemand { reply: ReplyTo, framework: FrameworkId },
+    /// With `has_roles`, every agent is judged for each of its roles.
+    Explain { reply: ReplyTo, framework: FrameworkId, has_roles: bool },
     /// Sets weights of roles; others keep theirs.
     UpdateWeights {
         caller: Caller,

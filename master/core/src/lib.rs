@@ -264,12 +264,8 @@ impl Core for Master {
             Input::Whitelist { hosts } => {
                 self.allocator.handle(now, AllocatorInput::Whitelisted { hosts });
             }
-            Input::Explain { reply, framework } => {
-                let answer = self.explain(now, &framework, true);
-                out.effect(Effect::Reply { to: reply, answer });
-            }
-            Input::ExplainDemand { reply, framework } => {
-                let answer = self.explain(now, &framework, false);
+            Input::Explain { reply, framework, has_roles } => {
+                let answer = self.explain(now, &framework, has_roles);
                 out.effect(Effect::Reply { to: reply, answer });
             }
             Input::UpdateWeights { reply, weights, .. } => {

@@ -38,11 +38,7 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
         Err(rejection) => return rejection.into_response(),
     }
     let has_roles = request.query.get("roles") != Some("false");
-    let input = |reply| match has_roles {
-        true => Input::Explain { reply, framework },
-        false => Input::ExplainDemand { reply, framework },
-    };
-    match api.ask(false, input).await {
+    match api.ask(false, |reply| Input::Explain { reply, framework, has_roles }).await {
         Ok(Answer::Explanation(mut why)) => {
             Viewer::new(&request.caller, &api.guard).narrow(Arc::make_mut(&mut why));
             let role = request.query.filled("role");

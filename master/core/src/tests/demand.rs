@@ -76,7 +76,10 @@ pub(super) fn fill(
 
 pub(super) fn why(cluster: &mut Cluster, of: &Scheduler) -> Arc<Explanation> {
     let reply = ReplyTo(cluster.number());
-    match cluster.input(Input::Explain { reply, framework: of.id.clone() }).answer(reply) {
+    match cluster
+        .input(Input::Explain { reply, framework: of.id.clone(), has_roles: true })
+        .answer(reply)
+    {
         Some(Answer::Explanation(why)) => why,
         other => panic!("{other:?}"),
     }

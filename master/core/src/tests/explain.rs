@@ -9,7 +9,7 @@ use crate::{Answer, Explanation, Input, ReplyTo, SchedulerCall};
 fn explained(cluster: &mut Cluster, scheduler: &Scheduler) -> Arc<Explanation> {
     let reply = ReplyTo(cluster.number());
     let framework = scheduler.id.clone();
-    match cluster.input(Input::Explain { reply, framework }).answer(reply) {
+    match cluster.input(Input::Explain { reply, framework, has_roles: true }).answer(reply) {
         Some(Answer::Explanation(why)) => why,
         other => panic!("a known framework is explained, not by {other:?}"),
     }
@@ -74,6 +74,6 @@ fn unknown_frameworks_are_not_explained() {
     let mut cluster = Cluster::new();
     let reply = ReplyTo(cluster.number());
     let framework = meros_proto::ids::FrameworkId::parse("nobody").expect("a valid id");
-    let seen = cluster.input(Input::Explain { reply, framework });
+    let seen = cluster.input(Input::Explain { reply, framework, has_roles: true });
     assert!(matches!(seen.answer(reply), Some(Answer::Refused(_))));
 }

@@ -111,7 +111,8 @@ pub(super) fn show(cx: &Context) -> Page {
 }
 
 fn obstacles(cx: &Context, framework: &FrameworkView) -> Markup {
-    let asked = cx.ask(|reply| Input::Explain { reply, framework: framework.id.clone() });
+    let asked =
+        cx.ask(|reply| Input::Explain { reply, framework: framework.id.clone(), has_roles: true });
     let Some(Answer::Explanation(explanation)) = asked else { return Markup::default() };
     let waiting = explanation.roles.iter().filter(|role| {
         role.state == SubscriptionState::Wants && cx.viewer().knows_role(role.role.as_str())
