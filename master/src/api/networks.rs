@@ -52,7 +52,8 @@ pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Re
 
 /// Whether an agent lists `name` among the networks of its own, such as bridges and those of its daemon.
 async fn is_on_agents(api: &Api, name: &str) -> Result<bool, Rejection> {
-    let Answer::View(snapshot) = api.ask(false, |reply| Input::View { reply }).await? else {
+    let Answer::View(snapshot) = api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await?
+    else {
         return Err(unavailable("it is busy"));
     };
     let specs = snapshot.agents.iter().map(|it| &it.spec);

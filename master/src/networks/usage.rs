@@ -70,7 +70,7 @@ async fn host_in(api: &Api, range: Ipv4Net) -> Result<Option<String>, Status> {
     if let Some(address) = masters.iter().map(String::as_str).find(is_inside) {
         return Ok(Some(format!("the master at {address}")));
     }
-    let answer = api.ask(false, |reply| Input::View { reply }).await;
+    let answer = api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await;
     let Ok(Answer::View(snapshot)) = answer else { return Err(deposed()) };
     Ok(snapshot.agents.iter().find_map(|agent| {
         let address = agent.spec.pid.rsplit('@').next().filter(is_inside)?;

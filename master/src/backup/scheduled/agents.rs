@@ -24,7 +24,9 @@ const ANSWER_BYTES: usize = 16 << 20;
 
 /// The connected agents with this id, short id or host name; without one, the active agents. There is at least one.
 pub(super) async fn find(api: &Api, name: Option<&str>) -> Result<Vec<Arc<AgentView>>, String> {
-    let Ok(Answer::View(snapshot)) = api.ask(false, |reply| Input::View { reply }).await else {
+    let Ok(Answer::View(snapshot)) =
+        api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await
+    else {
         return Err("the master is busy".to_owned());
     };
     let fits = |it: &&Arc<AgentView>| {
