@@ -120,7 +120,7 @@ impl Master {
         let dropped = MasterUpdate {
             state: TaskState::TaskDropped,
             reason: Reason::AgentRemoved,
-            message: "Agent was removed: the agent unregistered before it started the task",
+            message: "Agent was removed: the agent unregistered while the task was staging",
         };
         for (framework, task) in Vec::from_iter(agent.tasks.iter().filter(is_staging).cloned()) {
             self.lose_task(now, framework, &task, &dropped, out);
