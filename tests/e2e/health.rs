@@ -72,6 +72,7 @@ async fn a_task_that_stops_answering_is_replaced_after_repeated_failures() {
     let before = ids(&deploy(&dev.marathon, &server("/web", 2)).await);
     let query = "event_type=failed_health_check_event&event_type=unhealthy_instance_kill_event";
     let mut events = Events::open(&dev.marathon, query).await;
+    let mut updates = Events::open(&dev.marathon, "event_type=status_update_event").await;
     // The paused process accepts connections but never answers.
     signal(&before[0], Signal::STOP);
     let told = events.until(is("unhealthy_instance_kill_event")).await;
@@ -82,7 +83,13 @@ async fn a_task_that_stops_answering_is_replaced_after_repeated_failures() {
     let kill = &told[3];
     assert_eq!((text(&kill["taskId"]), text(&kill["instanceId"])), (&*before[0], &*instance));
     assert_eq!(kill["reason"], "no answer within 1s");
-    // The next one fails if another test's task has its port.
+    let started = updates
+        .until(|it| {
+            it["taskStatus"] == "TASK_RUNNING" && !before.iter().any(|id| it["taskId"] == **id)
+        })
+        .await;
+    assert_eq!(started[started.len() - 1]["taskId"], format!("{instance}._app.{}", number + 1));
+    // That one fails if another test's task has its port.
     let is_later = |id: &str| incarnation(id).0 == instance && incarnation(id).1 > number;
     until("a healthy replacement", async || {
         let tasks = tasks(&dev.marathon, "web").await;
@@ -95,7 +102,7 @@ async fn a_task_that_stops_answering_is_replaced_after_repeated_failures() {
     let after = ids(&running(&dev.marathon, "web", 2).await);
     assert!(after.contains(&before[1]), "the other one was let be: {after:?}");
     assert!(processes_of_task(&before[0]).is_empty());
-    drop(events);
+    drop((events, updates));
     dev.stop().await;
 }
 
