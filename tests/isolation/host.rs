@@ -255,10 +255,7 @@ impl Host {
         for marathon in self.frameworks.iter().filter(|it| it.api.address.port() == 8080) {
             marathon.api.delete("/v2/groups?force=true").await.expect(200);
         }
-        let instance = fs::read_to_string(self.home.join("agent/launcher.instance"))
-            .expect("the agent wrote it");
-        let mut cgroups = leftovers::cgroups_of(self.home.path(), self.agent.api.address.port());
-        cgroups.retain(|group| group.ends_with(&instance));
+        let cgroups = leftovers::cgroups_of(self.home.path(), self.agent.api.address.port());
         leaks::until_idle(&self.home, self.agent.process.pid(), &cgroups).await;
         self.frameworks.clear();
         self.agent
