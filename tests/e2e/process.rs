@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::home::Home;
-use crate::wait::until;
+use crate::wait::{PATIENCE, until, until_within};
 
 /// How long a dropped process may take to stop gracefully before it is killed.
 const ENDS_WITHIN: Duration = Duration::from_secs(8);
@@ -23,6 +23,8 @@ pub(crate) struct Process {
     child: Child,
     stdout: Captured,
     stderr: Captured,
+    /// How long [`ended`](Self::ended) waits.
+    pub(crate) patience: Duration,
 }
 
 /// How a process ended.
@@ -75,6 +77,7 @@ impl Process {
             stdout: Captured::start(child.stdout.take().expect("it is piped")),
             stderr: Captured::start(child.stderr.take().expect("it is piped")),
             child,
+            patience: PATIENCE,
         }
     }
 
@@ -143,7 +146,7 @@ impl Process {
     /// Waits until it exits.
     pub(crate) async fn ended(&mut self) -> Ended {
         let line = self.line.clone();
-        let status = until(&format!("the end of `{line}`"), async || {
+        let status = until_within(self.patience, &format!("the end of `{line}`"), async || {
             self.child.try_wait().expect("it is our child").ok_or("that it runs on")
         })
         .await;

@@ -14,14 +14,23 @@ const LOOK_AGAIN: Duration = Duration::from_millis(30);
 /// After [`PATIENCE`], with `what` and the last result.
 pub(crate) async fn until<T, S: std::fmt::Display>(
     what: &str,
+    look: impl AsyncFnMut() -> Result<T, S>,
+) -> T {
+    until_within(PATIENCE, what, look).await
+}
+
+/// The same with another timeout.
+pub(crate) async fn until_within<T, S: std::fmt::Display>(
+    patience: Duration,
+    what: &str,
     mut look: impl AsyncFnMut() -> Result<T, S>,
 ) -> T {
     let began = Instant::now();
     loop {
         match look().await {
             Ok(found) => return found,
-            Err(seen) if began.elapsed() > PATIENCE => {
-                panic!("waited {PATIENCE:?} for {what}, and last saw {seen}")
+            Err(seen) if began.elapsed() > patience => {
+                panic!("waited {patience:?} for {what}, and last saw {seen}")
             }
             Err(_) => tokio::time::sleep(LOOK_AGAIN).await,
         }

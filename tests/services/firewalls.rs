@@ -163,7 +163,9 @@ impl Site {
 
     /// The agents leave while the firewalls run.
     async fn stop(mut self) {
-        for agent in self.lan.agents.drain(..) {
+        for mut agent in self.lan.agents.drain(..) {
+            // It runs firewall-cmd eight times, which takes seconds each on a busy machine.
+            agent.role.process.patience *= 3;
             let allowed = [crate::cluster::AWAY, &members::WARNINGS].concat();
             agent.role.stop_allowing(&allowed).await;
         }
