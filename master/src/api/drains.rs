@@ -56,7 +56,7 @@ pub(crate) async fn list(api: &Api, request: Request) -> Result<Response, Reject
     if !is_read(&request.method) {
         return Err(Rejection::method("GET", &request.method));
     }
-    let snapshot = match api.ask(false, |reply| Input::View { reply }).await? {
+    let snapshot = match api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await? {
         Answer::View(snapshot) => snapshot,
         other => return Ok(scheduler::respond_with(Ok(other))),
     };
