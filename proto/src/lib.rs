@@ -55,6 +55,7 @@ pub mod root_options;
 pub mod task_state;
 
 pub mod caller;
+pub mod cluster_version;
 pub mod machine;
 pub mod record;
 pub mod subscription;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt};
+use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::kinds::secret_claim::SecretClaim;
@@ -60,7 +61,9 @@ impl<E: std::fmt::Display> From<E> for Ended {
 
 impl Objects {
     pub(crate) fn new(master: Arc<OperatorClient>, optional: &[Kind]) -> Self {
-        let optional = optional.iter().map(|kind| (*kind, AtomicBool::new(false))).collect();
+        // Masters of release 0.3.0 don't show the cluster's version.
+        let optional = optional.iter().copied().chain([VersionOfCluster::KIND]);
+        let optional = optional.map(|kind| (kind, AtomicBool::new(false))).collect();
         Self { mirror: Arc::new(watch::Sender::default()), master, optional }
     }
 

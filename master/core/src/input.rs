@@ -158,6 +158,8 @@ pub enum Input {
     /// A master joined, left or was upgraded: all masters support the registry's operations up to
     /// this version.
     MastersSupport { version: u32 },
+    /// Raises the cluster's version to this release's.
+    FinalizeUpgrade { reply: ReplyTo },
     /// Requests one registered agent.
     ViewAgent { reply: ReplyTo, agent: AgentId },
     /// Requests a snapshot of the master's state.

@@ -34,6 +34,7 @@ mod reclaim;
 mod record;
 mod snapshot;
 mod trust;
+mod upgrade;
 mod watch;
 mod weights;
 
@@ -282,6 +283,7 @@ impl Core for Master {
             Input::OrderQuota { reply, order, .. } => self.order_quota(now, reply, order, out),
             Input::Namespaces(changes) => self.change_namespaces(now, changes, out),
             Input::OrderTrust { reply, order } => self.order_trust(now, reply, order, out),
+            Input::FinalizeUpgrade { reply } => self.finalize_upgrade(reply, out),
             Input::MastersSupport { version } => self.masters_support(now, version, out),
             Input::Watch { watcher } => self.watch(now, watcher, out),
             Input::Unwatch { watcher } => self.unwatch(watcher),

@@ -1,4 +1,4 @@
-//! The masters' certificate authority, and the registry version that all masters support.
+//! The masters' certificate authority.
 
 use std::time::Duration;
 
@@ -56,14 +56,5 @@ impl Master {
             Err(rejected) => Answer::Refused(Refusal::Invalid(rejected.to_string())),
         };
         out.effect(Effect::Reply { to: reply, answer });
-    }
-
-    /// All masters support the registry's operations up to this version.
-    pub(crate) fn masters_support(&mut self, now: Now, version: u32, out: &mut Out) {
-        let before = std::mem::replace(&mut self.config.masters_support, version);
-        self.ensure_cluster(now, out);
-        if version > before {
-            self.bind_agents(out);
-        }
     }
 }

@@ -81,9 +81,9 @@ impl AgentLink for AgentLinkService {
             overflown: outgoing.overflown.clone(),
             ended: CancellationToken::new(),
         };
-        let trust = self.api.masters.read_state(|registry| registry.trust());
-        let trust = trust.map_err(|error| Status::unavailable(error.to_string()))?;
-        let cluster_updates = cluster_updates(self.api.masters.membership(), trust);
+        let found = self.api.masters.read_state(|registry| (registry.trust(), registry.version()));
+        let (trust, version) = found.map_err(|error| Status::unavailable(error.to_string()))?;
+        let cluster_updates = cluster_updates(self.api.masters.membership(), trust, version);
         let beside_core =
             stream::select(cluster_updates, ReceiverStream::new(values).map(|it| *it));
         let outgoing_messages =
@@ -93,15 +93,18 @@ impl AgentLink for AgentLinkService {
     }
 }
 
-/// Current and future information about all masters: their addresses and their certificate
-/// authority.
+/// Current and future information about all masters: their addresses, their certificate
+/// authority and the cluster's version.
 fn cluster_updates(
     membership: watch::Receiver<Membership>,
     trust: watch::Receiver<Option<Arc<Trust>>>,
+    version: watch::Receiver<Option<u32>>,
 ) -> impl Stream<Item = FromMaster> + Send + 'static {
     let trust = WatchStream::new(trust).filter_map(ready);
     let authority = trust.map(|trust| outgoing::authority(&trust));
-    stream::select(WatchStream::new(membership).map(outgoing::masters), authority)
+    let version = WatchStream::new(version).filter_map(ready).map(outgoing::cluster_version);
+    let addresses = WatchStream::new(membership).map(outgoing::masters);
+    stream::select(stream::select(addresses, authority), version)
 }
 
 /// The stream to the agent: Hello, then its queued messages and those that the core doesn't know of,

@@ -2,7 +2,9 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use meros_objects::{Event, Table};
+use meros_objects::kinds::cluster_version::VersionOfCluster;
+use meros_objects::{Event, Object, Table};
+use meros_proto::cluster_version::ClusterVersion;
 use tokio::sync::{broadcast, watch};
 use tonic::Status;
 use tracing::error;
@@ -27,11 +29,14 @@ pub(super) struct Cache {
     contents: RwLock<Contents>,
     revision: watch::Sender<u64>,
     events: broadcast::Sender<Event>,
+    /// The registry's, which the table shows as an object.
+    cluster_version: watch::Receiver<Option<u32>>,
 }
 
 impl Cache {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(cluster_version: watch::Receiver<Option<u32>>) -> Self {
         Self {
+            cluster_version,
             contents: RwLock::default(),
             revision: watch::Sender::new(0),
             events: broadcast::Sender::new(MISSED_EVENTS_MAX),
@@ -62,8 +67,35 @@ impl Cache {
         let revision = found.iter().find(|row| row.key == REVISION).map_or(0, |row| row.version);
         let objects = found.iter().filter(|row| row.key != REVISION);
         let objects = objects.filter_map(|row| decode(&row.key, &row.value, row.version));
+        let objects = objects.chain(self.version_object());
         self.apply([Event::All(objects.collect())], revision);
+        self.refresh_cluster_version();
         Ok(seen)
+    }
+
+    fn version_object(&self) -> Option<Arc<Object>> {
+        let version = ClusterVersion((*self.cluster_version.borrow())?);
+        Some(Arc::new(VersionOfCluster::object(version)))
+    }
+
+    /// Puts the registry's current version into the table.
+    pub(super) fn refresh_cluster_version(&self) {
+        let current = self.cluster_version.borrow().map(ClusterVersion).unwrap_or_default();
+        if self.read(|contents| contents.table.cluster_version()) >= current {
+            return;
+        }
+        let mut contents = self.contents.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(object) = self.version_object() {
+            self.publish(&mut contents, Event::Put(object));
+        }
+    }
+
+    /// Keeps the cluster's version in the table current, until this master stops.
+    pub(super) async fn follow_cluster_version(&self) {
+        let mut version = self.cluster_version.clone();
+        while version.changed().await.is_ok() {
+            self.refresh_cluster_version();
+        }
     }
 
     /// Applies the changes after the store's revision `seen`, as they come. Never returns.
@@ -106,18 +138,21 @@ impl Cache {
     fn apply(&self, events: impl IntoIterator<Item = Event>, revision: u64) {
         let mut contents = self.contents.write().unwrap_or_else(PoisonError::into_inner);
         for event in events {
-            let Contents { table, space, .. } = &mut *contents;
-            space.apply(table, &event);
-            table.apply(&event);
-            // It fails without subscribers.
-            let _ = self.events.send(event);
+            self.publish(&mut contents, event);
         }
         contents.revision = revision;
         self.revision.send_replace(revision);
     }
+
+    fn publish(&self, contents: &mut Contents, event: Event) {
+        contents.space.apply(&contents.table, &event);
+        contents.table.apply(&event);
+        // It fails without subscribers.
+        let _ = self.events.send(event);
+    }
 }
 
-fn decode(key: &str, value: &[u8], version: u64) -> Option<Arc<meros_objects::Object>> {
+fn decode(key: &str, value: &[u8], version: u64) -> Option<Arc<Object>> {
     let object = rows::decode(value, version);
     object.inspect_err(|error| error!(key, %error, "cannot read an object")).ok().map(Arc::new)
 }

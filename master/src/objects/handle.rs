@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_objects::Event;
+use meros_proto::cluster_version::ClusterVersion;
 use meros_runtime::clock::Clock;
 use tokio::sync::{Mutex, broadcast};
 use tokio::time::timeout;
@@ -36,11 +37,16 @@ impl Objects {
         store: ReservedRows,
         registry: Node<Registry>,
     ) -> Result<(Self, impl Future<Output = ()>), ObjectError> {
-        let cache = Arc::new(Cache::new());
+        let version = registry.read_state(Registry::version);
+        let version = version.map_err(|error| ObjectError::Unavailable(error.to_string()))?;
+        let cache = Arc::new(Cache::new(version));
         let seen = cache.load(&store).await?;
         let objects =
             Self { store: store.clone(), registry, cache: cache.clone(), turn: Arc::default() };
-        Ok((objects, async move { cache.follow(&store, seen).await }))
+        let following = async move {
+            tokio::join!(cache.follow(&store, seen), cache.follow_cluster_version());
+        };
+        Ok((objects, following))
     }
 
     pub(crate) fn store(&self) -> &ReservedRows {
@@ -65,6 +71,7 @@ impl Objects {
         in_time(async {
             let latest = self.store.latest(REVISION).await?;
             self.cache.reached(latest.map_or(0, |row| row.version)).await;
+            self.cache.refresh_cluster_version();
             Ok(())
         })
         .await
@@ -80,6 +87,7 @@ impl Objects {
             let _turn = self.turn.lock().await;
             loop {
                 self.catch_up().await?;
+                let version = self.read(|contents| contents.table.cluster_version());
                 let (result, changes, revision) = self.read(|contents| {
                     let mut transaction = Transaction::new(contents, Clock::start().now().wall);
                     (decide(&mut transaction), transaction.finish(), contents.revision)
@@ -87,6 +95,10 @@ impl Objects {
                 let result = result?;
                 let Some(changes) = changes else { return Ok((result, revision)) };
                 self.check_cluster_version().await?;
+                if version == ClusterVersion::default() {
+                    // The cluster was founded only just now, so the decision didn't know its version.
+                    continue;
+                }
                 if let Some(revision) = self.store.commit(changes).await? {
                     self.cache.reached(revision).await;
                     return Ok((result, revision));

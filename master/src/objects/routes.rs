@@ -10,6 +10,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, StatusCode};
 use meros_access::{Guard, Subject, not_authorized};
 use meros_namespaces::Limit;
+use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::{MoveOrder, Volume};
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Kind, Object, Spec, check_label_name};
@@ -201,6 +202,10 @@ impl ObjectRoutes {
     }
 
     fn permits(&self, caller: &Caller, action: Action, key: &Key) -> bool {
+        // Every framework needs the cluster's version, whatever else it may view.
+        if action == Action::ViewObject && key.kind == VersionOfCluster::KIND.name {
+            return true;
+        }
         let namespace = Some(key.namespace.as_str()).filter(|it| !it.is_empty());
         let object = authz::Object::Stored { kind: &key.kind, namespace, name: &key.name };
         self.guard.permits(caller, action, object)

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::ids::{AgentId, ClusterId, FrameworkId, MasterId};
 use meros_proto::record::Record as _;
 use meros_proto::time::Now;
@@ -56,7 +57,7 @@ impl Registry {
     }
 
     /// Creates the cluster if it doesn't exist, with this master's id as the cluster's id. Raises
-    /// the cluster's version to what all masters support.
+    /// the cluster's version to what all masters support, as far as that needs no operator.
     pub(crate) fn ensure_cluster(
         &mut self,
         now: Now,
@@ -64,19 +65,21 @@ impl Registry {
         known: u32,
         out: &mut Out,
     ) {
-        let version = known.min(VERSION);
-        let fitting = match self.state.cluster() {
-            None => {
-                let id = ClusterId::parse(master.as_str()).expect("both are names of one kind");
-                let created = ClusterCreated { id, version, created: now.wall };
-                self.propose(created, out)
-            }
-            Some(cluster) if cluster.version < version => {
-                self.propose(ClusterVersionRaised { version }, out)
-            }
-            Some(_) => Ok(()),
-        };
-        debug_assert_eq!(fitting, Ok(()), "it was just looked at what is missing");
+        if self.state.cluster().is_none() {
+            let id = ClusterId::parse(master.as_str()).expect("both are names of one kind");
+            let created = ClusterCreated { id, version: known.min(VERSION), created: now.wall };
+            let proposed = self.propose(created, out);
+            debug_assert_eq!(proposed, Ok(()), "there was no cluster");
+        }
+        self.raise_version(known.min(ClusterVersion::LAST_AUTOMATIC.0), out);
+    }
+
+    /// Raises the cluster's version, unless it is that high already.
+    pub(crate) fn raise_version(&mut self, version: u32, out: &mut Out) {
+        if self.state.cluster().is_some_and(|cluster| cluster.version < version) {
+            let proposed = self.propose(ClusterVersionRaised { version }, out);
+            debug_assert_eq!(proposed, Ok(()), "the version was lower");
+        }
     }
 
     /// Generates a framework id: `<cluster>-0000`, counted up.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::ids::{AgentId, ClusterId, FrameworkId};
 use meros_proto::resources::Role;
 use meros_proto::time::Timestamp;
@@ -15,8 +16,8 @@ use crate::registry::{
 };
 
 /// The cluster version of this release: it increases when operations are added or change their
-/// effect.
-pub const VERSION: u32 = 5;
+/// effect, and when any role stores a new format.
+pub const VERSION: u32 = ClusterVersion::LATEST.0;
 
 /// The registry's state. Only [`State::apply`] changes a running one. The same operations always lead to equal
 /// states.

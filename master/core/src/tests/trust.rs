@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::ids::AgentId;
 use meros_proto::time::Timestamp;
 
@@ -52,13 +53,36 @@ fn operations_unknown_to_older_masters_are_not_proposed() {
     assert_eq!(order(&mut cluster, TrustOrder::ChangeSecrets(secrets(b"new"))), Ok(()));
     cluster.restart();
     let version = cluster.master.registry.state().cluster().map(|cluster| cluster.version);
-    assert_eq!(version, Some(VERSION));
+    assert_eq!(version, Some(ClusterVersion::LAST_AUTOMATIC.0));
     let known = cluster.master.registry.state().trust().expect("it survives the master");
     assert_eq!(known.secrets, secrets(b"new"));
     assert_eq!(known.certificate, "second");
     let former = known.former.as_ref().expect("it survives the master, too");
     assert_eq!(former.certificate, "first");
     assert_eq!(former.until, cluster.now.wall + Duration::from_secs(7));
+}
+
+#[test]
+fn an_upgrade_is_finalized_only_on_request_and_with_all_masters_upgraded() {
+    let version = |cluster: &Cluster| {
+        State::fold(&cluster.log).expect("the log of a master").cluster().map(|it| it.version)
+    };
+    let finalize = |cluster: &mut Cluster| {
+        let reply = ReplyTo(cluster.number());
+        let seen = cluster.input(Input::FinalizeUpgrade { reply });
+        matches!(seen.answer(reply), Some(Answer::Done))
+    };
+    let previous = ClusterVersion::LAST_AUTOMATIC.0;
+    let mut cluster = Cluster::with(Config { masters_support: previous, ..config() }, Vec::new());
+    assert!(!finalize(&mut cluster));
+    cluster.input(Input::MastersSupport { version: VERSION });
+    assert_eq!(version(&cluster), Some(previous));
+    assert!(finalize(&mut cluster) && finalize(&mut cluster));
+    assert_eq!(version(&cluster), Some(VERSION));
+
+    let mut new = Cluster::with(config(), Vec::new());
+    new.input(Input::MastersSupport { version: VERSION });
+    assert_eq!(version(&new), Some(VERSION));
 }
 
 #[test]

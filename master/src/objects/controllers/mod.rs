@@ -3,6 +3,7 @@
 mod acme;
 mod backup;
 mod certificate;
+mod cluster_version;
 mod domain;
 mod identity_provider;
 mod keyring;
@@ -97,6 +98,7 @@ pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(network::Rules),
         Box::new(network::Pools(Arc::clone(secrets))),
         Box::new(network::Hosts),
+        Box::new(cluster_version::ClusterVersions),
         Box::new(domain::Domains),
         Box::new(route::Routes),
         Box::new(certificate::Certificates(Arc::clone(secrets))),

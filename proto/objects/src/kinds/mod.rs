@@ -4,6 +4,7 @@ pub mod acme;
 pub mod backup;
 pub mod backup_destination;
 pub mod certificate;
+pub mod cluster_version;
 pub mod domain;
 pub mod identity_provider;
 pub mod keyring;
@@ -31,6 +32,7 @@ pub const ALL: &[Kind] = &[
     backup::ClusterBackup::KIND,
     backup_destination::Destination::KIND,
     certificate::Certificate::KIND,
+    cluster_version::VersionOfCluster::KIND,
     domain::Domain::KIND,
     identity_provider::IdentityProvider::KIND,
     keyring::Keyring::KIND,
