@@ -92,6 +92,48 @@ paths:
       responses:
         '200': {description: OK}
         default: {$ref: '#/components/responses/Error'}
+  /masters/upgrade:
+    get:
+      operationId: getUpgrade
+      summary: Show what an upgrade waits for
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [release, version, finalized, waiting, pending]
+                properties:
+                  release: {type: string, description: That of the leading master}
+                  version: {type: integer, description: The cluster's version}
+                  finalized: {type: boolean}
+                  waiting: {type: array, items: {type: string}, description: What the cluster lacks until it is finalized}
+                  pending:
+                    type: array
+                    description: The processes that aren't known to run this release
+                    items:
+                      type: object
+                      required: [role, name, reason]
+                      properties:
+                        role: {type: string}
+                        name: {type: string}
+                        reason: {type: string}
+        default: {$ref: '#/components/responses/Error'}
+  /masters/finalize:
+    post:
+      operationId: finalizeUpgrade
+      summary: Let all roles use this release's formats
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                force: {type: boolean, description: Wait only for the masters}
+      responses:
+        '200': {description: OK}
+        default: {$ref: '#/components/responses/Error'}
   /masters/renew-ca:
     post:
       operationId: renewAuthority

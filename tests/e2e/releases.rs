@@ -63,6 +63,10 @@ async fn masters_use_new_features_once_all_are_upgraded() {
     restart(&home, &mut masters, 0, &OLDER).await;
     restart(&home, &mut masters, 0, &[]).await;
 
+    let at = masters[leader(&masters).await].address();
+    let early = Process::run(&home, &["upgrade", "--finalize", "--force", "--master", &at]).await;
+    assert!(early.stderr.contains("a master runs an earlier release"), "{early:?}");
+
     restart(&home, &mut masters, 2, &[]).await;
     until("that what is new can be used", async || {
         let leads = leader(&masters).await;
@@ -75,7 +79,16 @@ async fn masters_use_new_features_once_all_are_upgraded() {
     let weights = masters[leads].api.get("/weights").await;
     assert_eq!(text(&weights[0]["role"]), "important", "{weights}");
 
-    // After that it isn't.
+    // Later formats wait for an operator.
+    let at = masters[leads].address();
+    let status = Process::run(&home, &["status", "--master", &at, "--marathon", &at]).await;
+    assert!(status.stdout.contains("not finalized"), "{status:?}");
+    let finalized = Process::run(&home, &["upgrade", "--finalize", "--master", &at]).await;
+    assert!(finalized.stdout.contains("state      finalized"), "{finalized:?}");
+    let status = Process::run(&home, &["status", "--master", &at, "--marathon", &at]).await;
+    assert!(!status.stdout.contains("not finalized"), "{status:?}");
+
+    // After that no downgrade is possible.
     let back = (leads + 1) % 3;
     masters.remove(back).stop_allowing(CHANGING).await;
     let work_dir = home.join(&format!("master-{}", back + 1));

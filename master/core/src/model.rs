@@ -99,6 +99,8 @@ pub struct AgentSpec {
     pub pid: Arc<str>,
     /// The Mesos version that the agent reports.
     pub version: Arc<str>,
+    /// The release of Meros that it has named in its Hello.
+    pub release: Option<Arc<str>>,
     /// Names of `AgentInfo.Capability.Type`.
     pub capabilities: Vec<String>,
     /// All resources, including reservations and volumes made by operations.

@@ -18,7 +18,7 @@ use meros_master_core::registry::Trust;
 use meros_master_core::{AgentMessage, AgentRegister, Input, LinkRef};
 use meros_proto::caller::Caller;
 use meros_proto::link::agent_link_server::AgentLink;
-use meros_proto::link::{FromAgent, FromMaster, from_agent, from_master};
+use meros_proto::link::{FromAgent, FromMaster, Hello, from_agent, from_master};
 use meros_proto::versions::{self, PROTOCOL_MAX, PROTOCOL_MIN};
 use meros_runtime::inbox::{BulkTurn, Refused};
 use meros_runtime::server::Connection;
@@ -220,12 +220,12 @@ impl Session {
         mut delivery: Delivery,
     ) -> Result<(), SessionError> {
         let first = tokio::time::timeout(HELLO_TIMEOUT, next(messages)).await;
-        let features = match first.map_err(|_| SessionError::Silent)?? {
+        let Hello { features, version, .. } = match first.map_err(|_| SessionError::Silent)?? {
             None => return Ok(()),
             Some(from_agent::Message::Hello(hello)) => {
                 let (min, max) = (hello.protocol_min, hello.protocol_max);
                 versions::agree(min, max).ok_or(SessionError::OtherProtocol { min, max })?;
-                hello.features
+                hello
             }
             Some(_) => return Err(SessionError::NoHello),
         };
@@ -248,6 +248,7 @@ impl Session {
             let mut input = incoming::parse(message, self.link, &self.caller)?;
             if let Input::AgentRegister(registration) = &mut input.input {
                 self.check_certificate(registration, &features)?;
+                registration.spec.release = Some(format!("{version:.32}").into());
                 registration.spec.fetches_ahead =
                     features.iter().any(|it| it == versions::FETCH_AHEAD);
                 let runtimes =

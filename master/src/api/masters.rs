@@ -1,6 +1,6 @@
 //! Administration of the masters: `GET /masters`, and `POST` to `/masters/remove`,
 //! `/masters/promote`, `/masters/transfer`, `/masters/tokens`, `/masters/renew-ca`,
-//! `/masters/recovery-key` and `/masters/backup`.
+//! `/masters/recovery-key` and `/masters/backup`. The routes of upgrades go on to [`upgrade`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use warp::reply::Response;
 
 use crate::api::request::Request;
 use crate::api::respond::{self, Rejection};
-use crate::api::{Api, json, scheduler};
+use crate::api::{Api, json, scheduler, upgrade};
 use crate::log::raft::{Members, Membership};
 use crate::{backup, trust};
 
@@ -98,9 +98,13 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
         Ok(members) => members,
         Err(error) => return respond::text(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
     };
-    let (allowed, is_read) = if path == "/masters" { ("GET", true) } else { ("POST", false) };
+    let is_read = matches!(path, "/masters" | "/masters/upgrade");
     if (request.method == Method::POST) == is_read {
+        let allowed = if is_read { "GET" } else { "POST" };
         return Rejection::method(allowed, &request.method).into_response();
+    }
+    if path == "/masters/upgrade" {
+        return upgrade::show(api, &request).await.unwrap_or_else(Rejection::into_response);
     }
     if is_read {
         let view = serde_json::to_vec(&view(members, &api.store.node().membership().borrow()))
@@ -131,6 +135,10 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
         Ok(body) => body,
         Err(rejection) => return rejection.into_response(),
     };
+    if path == "/masters/finalize" {
+        let answer = upgrade::finalize(api, &request, &body).await;
+        return answer.unwrap_or_else(Rejection::into_response);
+    }
     if path == "/masters/tokens" {
         return match serde_json::from_slice::<TokenOrder>(&body) {
             Ok(order) => tokens(api, &request, order).await,

@@ -37,6 +37,7 @@ mod reads;
 mod resource_operations;
 mod services;
 mod teardown;
+mod upgrade;
 mod weights;
 mod why;
 mod why_demand;

@@ -86,6 +86,8 @@ async fn answer_other(api: Arc<Api>, request: Request) -> Response {
         | "/masters/tokens"
         | "/masters/renew-ca"
         | "/masters/recovery-key"
+        | "/masters/upgrade"
+        | "/masters/finalize"
         | "/masters/backup") => masters::answer(&api, path, request).await,
         path if usage::PATHS.contains(&path) => usage::answer(api, path, request).await,
         "/logging/toggle" => logging::toggle(&api.guard, &request),
@@ -173,6 +175,7 @@ pub fn has_endpoint(path: &str) -> bool {
         || ["/agents/cancel-drain", "/agents/drain", "/agents/drains"].contains(&path)
         || ["/auth/can-i", "/auth/whoami", "/gateways", "/networks", "/networks/why"]
             .contains(&path)
+        || ["/masters/finalize", "/masters/upgrade"].contains(&path)
         || scheduled::PATHS.contains(&path)
         || path.starts_with("/quota/")
         || usage::PATHS.contains(&path)

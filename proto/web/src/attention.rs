@@ -18,6 +18,13 @@ pub fn of_master(address: &str, is_active: bool) -> Option<Problem> {
     (!is_active).then(|| problem("master", address, "silent", detail))
 }
 
+/// `status` is that of the object with the cluster's version.
+pub fn of_upgrade(status: &Value) -> Option<Problem> {
+    let waiting = Vec::from_iter(status["waiting"].as_array()?.iter().map(text)).join("; ");
+    let detail = format!("these wait for `meros upgrade --finalize`: {waiting}");
+    (!waiting.is_empty()).then(|| problem("cluster", "upgrade", "not finalized", detail))
+}
+
 pub fn of_agent(id: &str, hostname: &str, state: &str) -> Option<Problem> {
     let name = if hostname.is_empty() { id } else { hostname };
     Some(problem("agent", name, state, agent_trouble(id, state)?))

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use meros_proto::v1;
+use meros_proto::versions::MEROS_VERSION;
 use meros_runtime::tls::Party;
 
 /// On all responses of a master that is the only way to the other roles.
@@ -17,7 +18,8 @@ pub const MENU_HEADER: &str = "meros-menu";
 
 const LABEL: &str = "meros.api";
 
-/// Where a framework serves its API: a label of its `FrameworkInfo`, such as `marathon 0.0.0.0:8080 tls`.
+/// Where a framework serves its API: a label of its `FrameworkInfo`, such as `marathon 0.0.0.0:8080 tls 0.4.0`.
+/// The last word is the framework's release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Announcement {
     pub party: Party,
@@ -34,17 +36,26 @@ impl Announcement {
     }
 
     pub fn of(framework: &v1::FrameworkInfo) -> Option<Self> {
-        let label = framework.labels.as_ref()?.labels.iter().find(|it| it.key() == LABEL)?;
-        let mut words = label.value().split(' ');
+        let mut words = words(framework)?;
         let party = Party::parse(words.next()?)?;
         let (address, has_tls) = (words.next()?.parse().ok()?, words.next() == Some("tls"));
         matches!(party, Party::Marathon | Party::Batch).then_some(Self { party, address, has_tls })
     }
+
+    /// The release that a framework has announced. Releases before 0.4.0 name none.
+    pub fn release_of(framework: &v1::FrameworkInfo) -> Option<&str> {
+        words(framework)?.nth(3)
+    }
+}
+
+fn words(framework: &v1::FrameworkInfo) -> Option<impl Iterator<Item = &str>> {
+    let label = framework.labels.as_ref()?.labels.iter().find(|it| it.key() == LABEL)?;
+    Some(label.value().split(' '))
 }
 
 impl fmt::Display for Announcement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let transport = if self.has_tls { "tls" } else { "plain" };
-        write!(f, "{} {} {transport}", self.party.as_str(), self.address)
+        write!(f, "{} {} {transport} {MEROS_VERSION}", self.party.as_str(), self.address)
     }
 }

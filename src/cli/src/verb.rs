@@ -11,7 +11,7 @@ use crate::commands::join_token;
 use crate::commands::{
     agent, app, auth, backup, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
     marathon, masters, namespace, network, plugin, port_forward, priorities, quota, roles, secret,
-    services, status, task, token, top, version, volume, weights, why,
+    services, status, task, token, top, upgrade, version, volume, weights, why,
 };
 use crate::failure::{Failure, carry_out};
 use crate::output::watch;
@@ -70,6 +70,8 @@ pub(crate) enum Verb {
     Marathon(marathon::Verb),
     /// Print the commands with which hosts join the cluster
     JoinToken(join_token::Flags),
+    /// Show what an upgrade of Meros waits for, or finalize it
+    Upgrade(upgrade::Flags),
     /// Schedule maintenance of machines, take them down and bring them back up
     #[command(subcommand)]
     Maintenance(maintenance::Order),
@@ -177,6 +179,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Master(order) => masters::run(order).await,
         Verb::Marathon(verb) => marathon::run(verb).await,
         Verb::JoinToken(flags) => join_token::run(flags).await,
+        Verb::Upgrade(flags) => upgrade::run(flags).await,
         Verb::Maintenance(order) => maintenance::run(order).await,
         Verb::Why(flags) => why::run(flags).await,
         Verb::Role(order) => roles::run(order).await,

@@ -48,6 +48,7 @@ impl AgentSpec {
             port,
             pid: pid.into(),
             version: version.into(),
+            release: None,
             capabilities,
             resources: Resources::from_protos(&info.resources)?,
             attributes: Attributes::from_protos(&info.attributes)

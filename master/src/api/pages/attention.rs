@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
+use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_plugin_api::authz::{Action, Object};
 use meros_web::attention::{self, Problem};
 use meros_web::{Link, cells, show};
@@ -58,6 +59,8 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
             add(attention::of_master(&it.address, it.active), "/ui/masters", None);
         }
     }
+    let version = cx.api.objects().read(|it| it.table.get(&VersionOfCluster::key()).cloned());
+    add(version.and_then(|it| attention::of_upgrade(&it.status)), "/ui/masters", None);
     let silent = cx.reports().into_iter().filter(|it| it.is_suspect).map(|it| it.agent);
     let silent = BTreeSet::from_iter(silent);
     for agent in agents::all(cx) {

@@ -2,7 +2,7 @@
 //!
 //! The object isn't stored: each master derives it from its registry.
 
-use meros_proto::cluster_version::ClusterVersion;
+use meros_proto::cluster_version::{ClusterVersion, Gate};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -34,13 +34,20 @@ impl Spec for VersionOfCluster {
 }
 
 impl VersionOfCluster {
-    /// The object of a cluster with this version.
-    pub fn object(ClusterVersion(version): ClusterVersion) -> Object {
+    /// The object of a cluster with this version. Its status names what is `waiting` for a later one.
+    pub fn object(version: ClusterVersion) -> Object {
+        let waiting = Vec::from_iter(version.closed_gates().map(Gate::description));
         Object {
-            key: Key::of::<Self>("", NAME),
-            spec: json!(Self { version }),
+            key: Self::key(),
+            spec: json!(Self { version: version.0 }),
+            status: json!({"waiting": waiting}),
             ..Object::default()
         }
+    }
+
+    /// Identifies the only one.
+    pub fn key() -> Key {
+        Key::of::<Self>("", NAME)
     }
 }
 

@@ -39,6 +39,7 @@ pub(crate) mod status;
 pub(crate) mod task;
 pub(crate) mod token;
 pub(crate) mod top;
+pub(crate) mod upgrade;
 pub(crate) mod version;
 pub(crate) mod volume;
 pub(crate) mod weights;

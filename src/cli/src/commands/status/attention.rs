@@ -14,7 +14,7 @@ use crate::cluster::frameworks;
 use crate::cluster::routes::Routes;
 use crate::cluster::statuses::Status;
 use crate::commands::network::Hosts;
-use crate::commands::{backup, job};
+use crate::commands::{backup, job, upgrade};
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::numbers::ago;
@@ -75,6 +75,7 @@ pub(super) async fn find(
     let jobs =
         findings.take("jobs", all_jobs(batch).await, frameworks::runs(&summary, frameworks::BATCH));
     let mut all = Vec::from_iter(items(&masters["masters"]).filter_map(of_master));
+    all.extend(upgrade::problem(master).await);
     all.extend(agents.iter().filter_map(of_agent));
     // Mesos and earlier releases have no networks.
     all.extend(findings.take("networks", Hosts::read(master).await, false).problems(agents));
@@ -118,7 +119,7 @@ pub(super) fn print(Findings { problems: all, unchecked }: &Findings, format: Fo
     if left_out > 0 {
         outln!("and {left_out} more, which `-o wide` lists");
     }
-    if all.iter().any(|it| it.kind != "backup") {
+    if all.iter().any(|it| !matches!(it.kind, "backup" | "cluster")) {
         outln!("`meros why NAME` explains");
     }
 }

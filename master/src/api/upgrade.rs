@@ -1,0 +1,148 @@
+//! `GET /masters/upgrade` shows what an upgrade waits for, and `POST /masters/finalize` ends it.
+
+use http::StatusCode;
+use meros_master_core::registry::VERSION;
+use meros_master_core::{Answer, Input, Snapshot};
+use meros_proto::cluster_version::{ClusterVersion, Gate};
+use meros_proto::versions::MEROS_VERSION;
+use meros_web::front::Announcement;
+use serde::{Deserialize, Serialize};
+use warp::reply::Response;
+
+use crate::api::convert::kept;
+use crate::api::request::Request;
+use crate::api::respond::{self, Rejection};
+use crate::api::{Api, json, scheduler};
+
+/// How many processes a refusal names.
+const NAMED_MAX: usize = 10;
+
+#[derive(Serialize)]
+struct Upgrade {
+    /// The leading master's.
+    release: &'static str,
+    version: u32,
+    finalized: bool,
+    /// The features and protections that the cluster lacks until it is finalized.
+    waiting: Vec<&'static str>,
+    pending: Vec<Pending>,
+}
+
+/// A process that isn't known to run the leader's release.
+#[derive(Serialize)]
+struct Pending {
+    role: &'static str,
+    name: String,
+    reason: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct FinalizeOrder {
+    /// Whether to go on although agents, gateways or frameworks are pending.
+    force: bool,
+}
+
+pub(super) async fn show(api: &Api, request: &Request) -> Result<Response, Rejection> {
+    let upgrade = read(api, request).await?;
+    Ok(json(request, serde_json::to_vec(&upgrade).expect("texts and numbers are JSON")))
+}
+
+pub(super) async fn finalize(
+    api: &Api,
+    request: &Request,
+    body: &[u8],
+) -> Result<Response, Rejection> {
+    let order = match body.trim_ascii() {
+        [] => FinalizeOrder::default(),
+        body => serde_json::from_slice(body).map_err(|error| {
+            Rejection::new(StatusCode::BAD_REQUEST, format!("Failed to parse the order: {error}"))
+        })?,
+    };
+    let Upgrade { finalized, pending, .. } = read(api, request).await?;
+    if !finalized && !order.force && !pending.is_empty() {
+        return Ok(respond::text(StatusCode::CONFLICT, refusal(&pending)));
+    }
+    Ok(match api.ask(true, |reply| Input::FinalizeUpgrade { reply }).await {
+        Ok(Answer::Refused(why)) if !finalized => {
+            respond::text(StatusCode::CONFLICT, format!("The upgrade can't be finalized: {why}"))
+        }
+        Ok(_) => respond::empty(StatusCode::OK),
+        failed => scheduler::respond_with(failed),
+    })
+}
+
+async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
+    let unavailable = |why: String| Rejection::new(StatusCode::SERVICE_UNAVAILABLE, why);
+    let Answer::View(snapshot) = api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await?
+    else {
+        return Err(unavailable("The master is busy".to_owned()));
+    };
+    let version = api.masters.read_state(|registry| *registry.version().borrow());
+    let version = version.map_err(|error| unavailable(error.to_string()))?;
+    let version = ClusterVersion(version.unwrap_or_default());
+
+    let mut pending = Vec::new();
+    if api.masters.membership().borrow().registry_version < VERSION {
+        let reason = "runs an earlier release, or hasn't answered yet".to_owned();
+        pending.push(Pending { role: "master", name: "at least one".to_owned(), reason });
+    }
+    pending.extend(pending_agents(&snapshot));
+    pending.extend(pending_frameworks(&snapshot));
+    let gateways = api.gateways.view(&api.guard, &request.caller, None).unwrap_or_default();
+    pending.extend(gateways.gateways.into_iter().filter_map(|gateway| {
+        Pending::unless_upgraded("gateway", gateway.hostname, Some(&gateway.version))
+    }));
+    Ok(Upgrade {
+        release: MEROS_VERSION,
+        version: version.0,
+        finalized: version >= ClusterVersion::LATEST,
+        waiting: version.closed_gates().map(Gate::description).collect(),
+        pending,
+    })
+}
+
+fn pending_agents(snapshot: &Snapshot) -> impl Iterator<Item = Pending> {
+    let registered = snapshot.agents.iter().filter_map(|agent| {
+        let name = agent.spec.hostname.to_string();
+        Pending::unless_upgraded("agent", name, agent.spec.release.as_deref())
+    });
+    let recovered = snapshot.recovered_agents.iter().map(|agent| &agent.id);
+    let absent = recovered.chain(snapshot.unreachable_agents.iter().map(|(id, _)| id));
+    registered.chain(absent.map(|id| Pending {
+        role: "agent",
+        name: id.to_string(),
+        reason: "is absent, so its release is unknown".to_owned(),
+    }))
+}
+
+/// Only Marathon and the batch framework announce themselves. Other frameworks store nothing of ours.
+fn pending_frameworks(snapshot: &Snapshot) -> impl Iterator<Item = Pending> {
+    snapshot.frameworks.iter().filter_map(|framework| {
+        let info = kept(&framework.spec.raw);
+        Announcement::of(&info)?;
+        let name = framework.spec.name.to_string();
+        Pending::unless_upgraded("framework", name, Announcement::release_of(&info))
+    })
+}
+
+impl Pending {
+    fn unless_upgraded(role: &'static str, name: String, release: Option<&str>) -> Option<Self> {
+        let reason = match release {
+            Some(MEROS_VERSION) => return None,
+            Some(release) => format!("runs release {release:.32}"),
+            None => "runs an earlier release".to_owned(),
+        };
+        Some(Self { role, name, reason })
+    }
+}
+
+fn refusal(pending: &[Pending]) -> String {
+    let named = pending.iter().take(NAMED_MAX);
+    let mut parts =
+        Vec::from_iter(named.map(|it| format!("{} ({}) {}", it.role, it.name, it.reason)));
+    if pending.len() > NAMED_MAX {
+        parts.push(format!("and {} more", pending.len() - NAMED_MAX));
+    }
+    format!("Not all processes run release {MEROS_VERSION}: {}", parts.join("; "))
+}

@@ -1,0 +1,89 @@
+//! `meros upgrade`: shows what an upgrade waits for, and finalizes it.
+
+use clap::ArgGroup;
+use meros_draft::json::{items, text};
+use meros_objects::Spec;
+use meros_objects::kinds::cluster_version::VersionOfCluster;
+use meros_sdk::http::{Method, StatusCode};
+use meros_web::attention::{self, Problem};
+use serde_json::{Value, json};
+
+use crate::client::addresses::Cluster;
+use crate::client::api::Api;
+use crate::failure::Failure;
+use crate::output::facts;
+use crate::output::format::Format;
+use crate::output::table::Table;
+
+#[derive(Debug, clap::Args)]
+#[command(group(ArgGroup::new("step").required(true).args(["status", "finalize"])))]
+pub(crate) struct Flags {
+    /// Show which processes aren't upgraded yet, and which features wait for --finalize
+    #[arg(long)]
+    status: bool,
+    /// Let all roles use this release's formats. After that, the previous release can't be started again
+    #[arg(long)]
+    finalize: bool,
+    /// Finalize although agents, gateways or frameworks are absent or run another release
+    #[arg(long, conflicts_with = "status")]
+    force: bool,
+    #[command(flatten)]
+    cluster: Cluster,
+    #[command(flatten)]
+    format: Format,
+}
+
+pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+    let master = Api::master(&flags.cluster.master);
+    if flags.finalize {
+        let order = json!({"force": flags.force});
+        master.call(Method::POST, "/masters/finalize", Some(&order)).await.map_err(explain)?;
+    }
+    let upgrade: Value = master.get("/masters/upgrade").await.map_err(explain)?;
+    match flags.format.is_data() {
+        true => flags.format.print(&upgrade),
+        false => print(&upgrade),
+    }
+    Ok(())
+}
+
+/// What `meros status` says of an upgrade that isn't finalized.
+pub(crate) async fn problem(master: &Api) -> Option<Problem> {
+    let path = format!("/objects/{}", VersionOfCluster::KIND.plural);
+    // Mesos and earlier releases have no such object.
+    let versions: Value = master.get(&path).await.ok()?;
+    attention::of_upgrade(&versions[0]["status"])
+}
+
+fn explain(failure: Failure) -> Failure {
+    if failure.has_status(StatusCode::NOT_FOUND) {
+        Failure::new("the leading master runs a release before 0.4.0")
+            .hint("upgrade the masters first")
+    } else if failure.has_status(StatusCode::CONFLICT) {
+        failure.hint("`meros upgrade --status` lists them; --force waits only for the masters")
+    } else {
+        failure
+    }
+}
+
+fn print(upgrade: &Value) {
+    let is_finalized = upgrade["finalized"] == true;
+    let state = match is_finalized {
+        true => "finalized",
+        false => "not finalized: the previous release can still be started",
+    };
+    facts::print([
+        ("release", text(&upgrade["release"]).to_owned()),
+        ("state", state.to_owned()),
+        ("waiting", Vec::from_iter(items(&upgrade["waiting"]).map(text)).join("\n")),
+    ]);
+    let mut table = Table::new(&["NOT UPGRADED", "NAME", "REASON"]);
+    for process in items(&upgrade["pending"]) {
+        table.row(["role", "name", "reason"].map(|key| text(&process[key]).to_owned()).into());
+    }
+    outln!();
+    table.print(match is_finalized {
+        true => "all processes run this release",
+        false => "all processes run this release: `meros upgrade --finalize` ends the upgrade",
+    });
+}
