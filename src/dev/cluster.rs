@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,11 +22,6 @@ use tokio_util::sync::CancellationToken;
 use super::networks::Networks;
 use super::{Flags, ports};
 
-/// The ports that the agents offer, from the top down. The first agent gets the default range of a real one.
-/// The range ends below the ephemeral ports, which the kernel uses for outgoing connections.
-const PORTS: std::ops::Range<u16> = 21_000..32_000;
-const PORTS_EACH_MAX: u16 = 1_000;
-
 /// Ports, directory and size of the cluster.
 pub(super) struct Plan {
     agents: u8,
@@ -35,6 +31,8 @@ pub(super) struct Plan {
     batch_port: Option<u16>,
     /// For HTTP and HTTPS.
     gateway_ports: [u16; 2],
+    /// Those that each agent offers.
+    task_ports: Vec<RangeInclusive<u16>>,
     /// Those that the agents have beside the built-in one.
     container_runtimes: Vec<Arc<dyn RuntimeFactory>>,
     /// More words of Marathon's command line.
@@ -63,6 +61,7 @@ impl Plan {
         let batch_port = (!flags.no_batch)
             .then(|| ports::choose("batch", requested, meros_batch::PORT))
             .transpose()?;
+        let task_ports = ports::share_out(&flags.task_ports, flags.agents)?;
         let networks = Networks::choose(&flags.networks, flags.agents)?;
         let plugins_dir =
             flags.plugins_dir.as_deref().map(Directory::named).transpose().map_err(Failure::new)?;
@@ -89,6 +88,7 @@ impl Plan {
             marathon_port,
             batch_port,
             gateway_ports,
+            task_ports,
             container_runtimes,
             marathon_words: flags.marathon.words,
             plugins_dir,
@@ -259,23 +259,20 @@ async fn start_agents(
     let environment = environment()?;
     // The master has created the work directory, whose disk is measured here.
     let host = meros_agent::resources::detect(&plan.work_dir);
-    let agents = u16::from(plan.agents);
-    let ports_each = (PORTS.len() as u16 / agents).min(PORTS_EACH_MAX);
     let share = format!(
         "cpus:{};mem:{:.0};disk:{:.0}",
         host.cpus(),
-        host.mem().as_f64() / f64::from(agents),
-        host.disk().as_f64() / f64::from(agents)
+        host.mem().as_f64() / f64::from(plan.agents),
+        host.disk().as_f64() / f64::from(plan.agents)
     );
     // Only one agent can offer a port of the host.
     let well_known = ports::well_known(plan.marathon_port);
     let resolver = meros_agent::config::Resolver::default();
     let credentials = super::docker_flags()?.docker_config;
     let mut addresses = Vec::new();
-    for number in 1..=plan.agents {
+    for (number, task_ports) in (1..=plan.agents).zip(&plan.task_ports) {
         let work_dir = plan.work_dir.join(format!("agent-{number}"));
-        let first = PORTS.end - u16::from(number) * ports_each;
-        let mut offered = format!("{first}-{}", first + ports_each - 1);
+        let mut offered = format!("{}-{}", task_ports.start(), task_ports.end());
         if number == 1 && !well_known.is_empty() {
             offered = format!("{well_known},{offered}");
         }
@@ -308,11 +305,8 @@ async fn start_agents(
             Networks::Off(_) => None,
         };
         config.networks.cluster_network = config.shared_networks.is_some();
-        config.unpublished_ports = Ranges::from_pairs([(
-            PORTS.end.saturating_sub(agents * ports_each).into(),
-            u64::from(PORTS.end) - 1,
-        )])
-        .ok();
+        let all_ports = plan.task_ports.iter().map(|it| ((*it.start()).into(), (*it.end()).into()));
+        config.unpublished_ports = Ranges::from_pairs(all_ports).ok();
         let container_runtimes = plan.container_runtimes.clone();
         let plugins = Plugins { container_runtimes, ..Plugins::default() };
         let bound = group.start(format!("agent {number}"), config, plugins, agent).await?;

@@ -9,6 +9,7 @@ mod networks;
 mod ports;
 mod report;
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -55,6 +56,9 @@ pub(crate) struct Flags {
     /// The same for HTTPS [default: 8443, or the next free one]
     #[arg(long, value_name = "PORT")]
     gateway_tls_port: Option<u16>,
+    /// The ports that the agents share out among themselves for tasks. A second cluster on this host needs others
+    #[arg(long, value_name = "FIRST-LAST", default_value = "21000-31999", value_parser = ports::parse_range)]
+    task_ports: RangeInclusive<u16>,
     /// Run the programs in its folders `task`, `secrets` and `admission` as plugins
     #[arg(long, env = "MEROS_PLUGINS_DIR", value_name = "DIR")]
     plugins_dir: Option<PathBuf>,

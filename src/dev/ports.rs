@@ -1,11 +1,14 @@
 //! Chooses the ports of master and Marathon, and those that apps may ask for by number.
 
 use std::net::{Ipv4Addr, TcpListener};
+use std::ops::RangeInclusive;
 
 use meros_cli::{Failure, outln};
 
 /// How many ports after the default one are tried.
 const TRIED_AFTER_DEFAULT: u16 = 100;
+/// The most ports that one agent offers to tasks.
+const PORTS_EACH_MAX: usize = 1_000;
 
 /// Returns the requested port, or else the default one or the next that is free.
 ///
@@ -51,6 +54,33 @@ pub(super) fn well_known(taken: u16) -> String {
     ranges(ports.filter(|port| *port != taken && is_free(*port)))
 }
 
+/// Reads `FIRST-LAST`.
+pub(super) fn parse_range(text: &str) -> Result<RangeInclusive<u16>, &'static str> {
+    let ends = text.split_once('-').map(|(first, last)| (first.parse(), last.parse()));
+    match ends {
+        Some((Ok(first @ 1..), Ok(last))) if first <= last => Ok(first..=last),
+        _ => Err("name the first and the last port, as in 21000-21999"),
+    }
+}
+
+/// The ports of each agent, from the top down. By default the first agent so gets the range of a real one.
+///
+/// # Errors
+/// There are fewer ports than agents.
+pub(super) fn share_out(
+    ports: &RangeInclusive<u16>,
+    agents: u8,
+) -> Result<Vec<RangeInclusive<u16>>, Failure> {
+    let each = (ports.len() / usize::from(agents)).min(PORTS_EACH_MAX) as u16;
+    if each == 0 {
+        return Err(Failure::new(format!(
+            "--task-ports has fewer ports than {agents} agents need"
+        )));
+    }
+    let last_ports = (0..u16::from(agents)).map(|index| ports.end() - index * each);
+    Ok(last_ports.map(|last| last - (each - 1)..=last).collect())
+}
+
 /// Ascending ports as ranges.
 fn ranges(ports: impl Iterator<Item = u16>) -> String {
     let mut ranges: Vec<(u16, u16)> = Vec::new();
@@ -79,6 +109,16 @@ mod tests {
             "80-80,443-443,8000-8001,8003-8003"
         );
         assert_eq!(ranges(std::iter::empty()), "");
+    }
+
+    #[test]
+    fn no_two_agents_share_a_port() {
+        let shares = |text, agents| share_out(&parse_range(text).ok()?, agents).ok();
+        assert_eq!(shares("21000-31999", 2), Some(vec![31_000..=31_999, 30_000..=30_999]));
+        assert_eq!(shares("65531-65535", 2), Some(vec![65_534..=65_535, 65_532..=65_533]));
+        for text in ["80-80", "0-9", "9-1", "80", "1-65536"] {
+            assert_eq!(shares(text, 2), None, "{text}");
+        }
     }
 
     #[test]
