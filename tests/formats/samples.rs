@@ -23,7 +23,7 @@ impl Samples {
         let entries =
             fs::read_dir(formats.expect("the repository has it")).expect("it is readable");
         let folders = entries.map(|entry| entry.expect("it is readable").path());
-        // Until its release, a folder has only single files, which their own tests read.
+        // A folder without it has only single files, which their own tests read.
         let all: Vec<Self> = folders
             .filter(|path| path.join("expected.json").exists())
             .map(Self::in_folder)
