@@ -99,7 +99,7 @@ async fn run_under_load(
 fn network_if_asked() -> Option<(Duration, Network)> {
     let seconds = number("MEROS_CHAOS_SECS").ok_or("MEROS_CHAOS_SECS is not set".to_owned());
     let both = seconds.and_then(|seconds| Ok((Duration::from_secs(seconds), Network::new()?)));
-    both.inspect_err(|why| println!("left out: {why}")).ok()
+    both.inspect_err(|why| println!("skipped: {why}")).ok()
 }
 
 fn number(variable: &str) -> Option<u64> {

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, time::Duration};
 use meros_agent::containerizer::{ContainerEvent, WaitStatus};
 use meros_proto::containers::Limits;
 
-use crate::fixture::{Host, container, instance, is_root, shell};
+use crate::fixture::{Host, container, instance, shell};
 
 /// Where a controller's files of a task are, v1 or v2.
 fn group(host: &Host, controller: &str, task: &str) -> Option<PathBuf> {
@@ -26,7 +26,7 @@ async fn without_cgroups_the_agent_says_what_it_can_not_isolate() {
 #[tokio::test]
 async fn a_task_gets_its_share_of_cpu_and_its_memory_limit() {
     let mut host = Host::start_with(|config| config.cfs_quota = true).await;
-    if !is_root() || !host.containers.isolation_notices().is_empty() {
+    if host.skips_without_cgroups() {
         return host.stop().await;
     }
     let mut spec = host.spec("a", shell("cat /proc/self/cgroup; sleep 1000"));
@@ -55,7 +55,7 @@ async fn a_task_gets_its_share_of_cpu_and_its_memory_limit() {
 #[tokio::test]
 async fn a_task_over_its_memory_is_ended_and_the_reason_is_told() {
     let mut host = Host::start().await;
-    if !is_root() || !host.containers.isolation_notices().is_empty() {
+    if host.skips_without_cgroups() {
         return host.stop().await;
     }
     // The kernel kills the greedy child; the task, which only waits for it, goes with it.
@@ -82,7 +82,7 @@ async fn a_task_over_its_memory_is_ended_and_the_reason_is_told() {
 #[tokio::test]
 async fn a_nested_container_shares_the_limits_of_the_one_around_it_and_ends_with_it() {
     let mut host = Host::start().await;
-    if !is_root() || !host.containers.isolation_notices().is_empty() {
+    if host.skips_without_cgroups() {
         return host.stop().await;
     }
     let limits = Limits { cpus: Some(1.0), mem_bytes: Some(64 << 20), ..Limits::default() };
@@ -112,7 +112,7 @@ async fn a_nested_container_shares_the_limits_of_the_one_around_it_and_ends_with
 #[tokio::test]
 async fn groups_that_a_task_makes_below_its_own_go_with_it() {
     let mut host = Host::start().await;
-    if !is_root() || !host.containers.isolation_notices().is_empty() {
+    if host.skips_without_cgroups() {
         return host.stop().await;
     }
     let mut spec = host.spec(
@@ -133,7 +133,7 @@ async fn groups_that_a_task_makes_below_its_own_go_with_it() {
 #[tokio::test]
 async fn the_launcher_is_in_a_group_of_its_own() {
     let host = Host::start().await;
-    if !is_root() || !host.containers.isolation_notices().is_empty() {
+    if host.skips_without_cgroups() {
         return host.stop().await;
     }
     let dir = group(&host, "memory", "launcher").expect("a group");

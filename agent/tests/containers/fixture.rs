@@ -75,6 +75,15 @@ pub(crate) fn exec(argv: &[&str]) -> v1::CommandInfo {
 }
 
 impl Host {
+    /// Whether a test of limits has to be skipped here. If so, it is reported as skipped.
+    pub(crate) fn skips_without_cgroups(&self) -> bool {
+        let has_none = !is_root() || !self.containers.isolation_notices().is_empty();
+        if has_none {
+            eprintln!("skipped: needs root and cgroups");
+        }
+        has_none
+    }
+
     /// With cgroups where the host has them.
     pub(crate) async fn start() -> Self {
         Self::start_with(|_| {}).await

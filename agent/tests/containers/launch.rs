@@ -137,7 +137,7 @@ async fn output_is_appended_and_never_follows_a_link() {
 #[tokio::test]
 async fn a_task_runs_as_the_user_that_it_names() {
     if !is_root() {
-        return;
+        return eprintln!("skipped: needs root");
     }
     let mut host = Host::start().await;
     // A sandbox of somebody else is reached through a work directory that all may enter.

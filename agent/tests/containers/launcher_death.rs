@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::Duration};
 use meros_agent::containerizer::{ContainerEvent, Found, WaitStatus};
 
 use crate::fixture::{
-    Host, Leave, another_launcher, container, eventually, gone, is_alive, is_root, kill, shell,
+    Host, Leave, another_launcher, container, eventually, gone, is_alive, kill, shell,
 };
 
 /// Linux 6.15 and later keep the exit status of a process for those who hold it.
@@ -222,7 +222,7 @@ async fn a_task_that_overwrote_its_environment_is_found_too() {
 #[tokio::test]
 async fn the_memory_of_a_task_without_a_launcher_is_judged() {
     let mut host = Host::start().await;
-    if !is_root() || !host.containers.isolation_notices().is_empty() {
+    if host.skips_without_cgroups() {
         return host.stop().await;
     }
     let greedy = "while ! [ -e $WORK/go ]; do sleep 0.01; done; \

@@ -116,7 +116,7 @@ async fn a_task_that_was_taken_over_is_killed_with_its_tree() {
 #[tokio::test]
 async fn a_task_over_its_memory_while_no_agent_is_there_is_ended_for_that() {
     let mut host = Host::start().await;
-    if !crate::fixture::is_root() || !host.containers.isolation_notices().is_empty() {
+    if host.skips_without_cgroups() {
         return host.stop().await;
     }
     host.run_greedy("a");

@@ -114,7 +114,7 @@ async fn a_grace_goes_on_over_an_upgrade() {
 #[tokio::test]
 async fn the_memory_of_tasks_is_watched_after_an_upgrade_too() {
     let mut host = Host::start().await;
-    if !crate::fixture::is_root() || !host.containers.isolation_notices().is_empty() {
+    if host.skips_without_cgroups() {
         return host.stop().await;
     }
     host.run_greedy("a");
