@@ -274,7 +274,7 @@ async fn a_new_build_upgrades_the_launcher_under_running_tasks() {
         "--recovery-timeout",
         RECOVERY_TIMEOUT,
         "--resources",
-        "cpus:4;mem:2048;disk:4096;ports:[21000-22000]",
+        "cpus:4;mem:2048;disk:4096",
     ];
     let process = crate::process::Process::start_program(&roles.home, &other, &line);
     roles.agents.insert(0, Role::listening(process).await);

@@ -97,9 +97,10 @@ impl Role {
     /// Starts a role on a free port of 127.0.0.1 (unless `arguments` name one), and waits until it
     /// listens.
     pub(crate) async fn start(home: &Home, verb: &str, arguments: &[&str]) -> Self {
+        let port = home.ports.next().to_string();
         let mut line = vec![verb, "--ip", "127.0.0.1"];
         if !arguments.contains(&"--port") {
-            line.extend(["--port", "0"]);
+            line.extend(["--port", &port]);
         }
         line.extend(arguments);
         Self::listening(Process::start(home, &line)).await
@@ -173,7 +174,7 @@ impl Roles {
             line.extend(["--recovery-timeout", RECOVERY_TIMEOUT]);
         }
         if !arguments.contains(&"--resources") {
-            line.extend(["--resources", "cpus:4;mem:2048;disk:4096;ports:[21000-22000]"]);
+            line.extend(["--resources", "cpus:4;mem:2048;disk:4096"]);
         }
         line.extend(arguments);
         Role::start(&self.home, "agent", &line).await

@@ -59,7 +59,7 @@ impl Cluster {
         let line = format!(
             "agent --ip 127.0.0.1 --port 0 --hostname 127.0.0.1 --master {} --work-dir {} --anonymous-exec \
              --recovery-timeout {RECOVERY_TIMEOUT} --docker-remove-delay 0secs \
-             --resources cpus:4;mem:2048;disk:4096;ports:[21000-22000] {more}",
+             --resources cpus:4;mem:2048;disk:4096 {more}",
             master.address(),
             home.join("agent"),
         );

@@ -41,7 +41,9 @@ async fn a_subscription_begins_with_an_id_a_heartbeat_and_offers() {
     };
     assert_eq!(value("cpus")["scalar"]["value"].as_f64(), Some(4.0));
     assert_eq!(value("mem")["scalar"]["value"].as_f64(), Some(2048.0));
-    assert_eq!(value("ports")["ranges"]["range"], json!([{"begin": 21000, "end": 22000}]));
+    let ports = roles.home.ports.for_tasks(&roles.home.join("agent-1"));
+    let range = json!([{"begin": ports.start(), "end": ports.end()}]);
+    assert_eq!(value("ports")["ranges"]["range"], range);
     let listed = roles.master.api.get("/frameworks").await;
     assert_eq!(listed["frameworks"][0]["id"], scheduler.framework);
     scheduler.accepted(json!({"type": "TEARDOWN"})).await;
@@ -220,7 +222,7 @@ async fn the_example_framework_runs_a_command_and_ends_as_it_does() {
     let example = meros.with_file_name("run_command");
     // It is only built by `cargo test` of the whole workspace.
     if !example.exists() {
-        return;
+        return eprintln!("skipped: needs the example frameworks");
     }
     let roles = Roles::start(1).await;
     let master = roles.master.address();

@@ -1,4 +1,7 @@
-//! A test's directory, and the cleanup of all processes that refer to it.
+//! A test's directory and ports, and the cleanup of all processes that refer to it.
+
+#[path = "ports.rs"]
+mod ports;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -6,6 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use self::ports::Ports;
 use crate::leftovers::{self, mounts_in, processes_of};
 
 /// The directory for all files of a test's cluster.
@@ -13,13 +17,14 @@ use crate::leftovers::{self, mounts_in, processes_of};
 /// It must be dropped after the processes that use it.
 pub(crate) struct Home {
     dir: TempDir,
+    pub(crate) ports: Ports,
 }
 
 impl Home {
     pub(crate) fn new() -> Self {
         let dir = tempfile::Builder::new().prefix("meros-e2e-").tempdir().expect("a folder");
         std::fs::create_dir(dir.path().join("tmp")).expect("it is new");
-        Self { dir }
+        Self { dir, ports: Ports::default() }
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -81,9 +81,10 @@ async fn a_required_port_is_assigned_once_on_each_agent() {
     dev.is_whole().await;
     let mut app = sleeper("/required", 1);
     app["requirePorts"] = json!(true);
-    app["portDefinitions"] = json!([{"port": 31005}]);
+    let port = dev.home.ports.for_tasks("").start() + 5;
+    app["portDefinitions"] = json!([{"port": port}]);
     let tasks = deploy(&dev.marathon, &app).await;
-    assert_eq!(tasks[0]["ports"], json!([31005]));
+    assert_eq!(tasks[0]["ports"], json!([port]));
     dev.marathon.put("/v2/apps/required", &json!({"instances": 2})).await.expect(200);
     why_not(&dev.marathon, "/required", "InsufficientPorts").await;
     dev.stop().await;

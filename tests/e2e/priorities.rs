@@ -28,7 +28,7 @@ struct Crowded {
 impl Crowded {
     async fn start() -> Self {
         let mut roles = Roles::start(0).await;
-        let resources = ["--resources", "cpus:1;mem:2048;disk:1024;ports:[21000-22000]"];
+        let resources = ["--resources", "cpus:1;mem:2048;disk:1024"];
         roles.agents.push(roles.agent(1, &resources).await);
         registered(&roles.master.api, 1).await;
         let marathon = roles.marathon().await;

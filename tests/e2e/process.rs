@@ -60,8 +60,12 @@ impl Process {
         {
             command.env_remove(name);
         }
+        let mut arguments = Vec::from_iter(arguments.iter().map(ToString::to_string));
+        if program.ends_with("meros") {
+            add_task_ports(home, &mut arguments, &mut command);
+        }
         command
-            .args(arguments)
+            .args(&arguments)
             .env("TMPDIR", home.temporary())
             .env("XDG_CONFIG_HOME", home.path())
             // No test asks Docker Hub.
@@ -209,6 +213,35 @@ impl Drop for Process {
             eprintln!("---- its standard output:\n{}", self.stdout());
             eprintln!("---- its standard error:\n{}", self.stderr());
         }
+    }
+}
+
+/// Gives ports of its own to an agent or `meros dev` that shares the machine's network with other tests, unless the test
+/// has named some.
+fn add_task_ports(home: &Home, arguments: &mut Vec<String>, command: &mut Command) {
+    let place_of = |flag| Some(arguments.iter().position(|word| word == flag)? + 1);
+    let value_of = |flag| Some(arguments.get(place_of(flag)?)?.as_str());
+    let lease = || {
+        let ports = home.ports.for_tasks(value_of("--work-dir").unwrap_or_default());
+        format!("{}-{}", ports.start(), ports.end())
+    };
+    let has_task_ports = place_of("--task-ports").is_some();
+    match arguments.first().map(String::as_str) {
+        Some("dev") if value_of("--master-port") == Some("0") && !has_task_ports => {
+            let ports = lease();
+            arguments.splice(1..1, ["--task-ports".to_owned(), ports]);
+        }
+        Some("agent") if value_of("--ip") == Some("127.0.0.1") => match place_of("--resources") {
+            None => drop(command.env("MEROS_RESOURCES", format!("ports:[{}]", lease()))),
+            Some(place) if arguments[place].starts_with("cpus:") => {
+                if !arguments[place].contains("ports") {
+                    let ports = lease();
+                    arguments[place] += &format!(";ports:[{ports}]");
+                }
+            }
+            Some(_) => {}
+        },
+        _ => {}
     }
 }
 

@@ -220,7 +220,7 @@ async fn a_running_executor_gets_the_volume_of_a_later_task() {
 #[tokio::test]
 async fn static_reservations_are_offered_only_to_their_role() {
     let mut roles = Roles::start(0).await;
-    let resources = "cpus:1;cpus(db):2;mem:64;mem(db):128;disk:100;ports:[21000-21009]";
+    let resources = "cpus:1;cpus(db):2;mem:64;mem(db):128;disk:100";
     let agent = roles.agent(1, &["--resources", resources]).await;
     roles.agents.push(agent);
     registered(&roles.master.api, 1).await;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-/// Much longer than anything here takes, even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// Much longer than anything here takes, even on a busy machine that is three times slower.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The time between two checks of a condition.
 const LOOK_AGAIN: Duration = Duration::from_millis(30);

@@ -32,6 +32,7 @@ fn drop_packets(host: &Host, [incoming, outgoing]: [&str; 2]) {
 /// When the last connection began that got no prompt answer.
 fn last_failure(from: &Host, address: SocketAddr, since: Instant) -> Duration {
     const PROMPT: Duration = Duration::from_millis(300);
+    const AVOIDED_WITHIN: Duration = Duration::from_secs(30);
     let ask = || {
         let stream = TcpStream::connect_timeout(&address, PROMPT)?;
         stream.set_read_timeout(Some(PROMPT))?;
@@ -41,7 +42,7 @@ fn last_failure(from: &Host, address: SocketAddr, since: Instant) -> Duration {
     from.enter();
     while successes < 60 {
         let began = since.elapsed();
-        assert!(began < PATIENCE, "{address} still leads to the dead host");
+        assert!(began < AVOIDED_WITHIN, "{address} still leads to the dead host");
         (last, successes) = if ask().is_ok() { (last, successes + 1) } else { (began, 0) };
     }
     last

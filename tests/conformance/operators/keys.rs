@@ -86,7 +86,8 @@ async fn a_masters_older_endpoints_have_the_fields_that_tools_read() {
     has(framework, WHOLE_FRAMEWORK);
     has(agent, AGENT);
     has(&agent["resources"], RESOURCES);
-    assert_eq!(agent["resources"]["ports"], "[21000-22000]");
+    let ports = roles.home.ports.for_tasks(&roles.home.join("agent-1"));
+    assert_eq!(agent["resources"]["ports"], format!("[{}-{}]", ports.start(), ports.end()));
     has(&framework["tasks"][0], TASK);
     has(&one(api, "/tasks", "tasks").await, TASK);
     let path = format!("/frameworks?framework_id={}", scheduler.framework);

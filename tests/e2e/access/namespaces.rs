@@ -217,7 +217,7 @@ async fn a_member_runs_on_docker_through_the_one_address() {
     // The daemon has the image, and no registry.
     admin(&home, &master, "namespace create shop --allow cached-images --limit processes:40").await;
     let more = format!(
-        "--join {join} --tls require --resources cpus:1;mem:512;ports:[31000-31009] --containerizers docker,mesos --docker-socket {socket}"
+        "--join {join} --tls require --resources cpus:1;mem:512 --containerizers docker,mesos --docker-socket {socket}"
     );
     let _agent = start(&home, "agent", "agent", &more).await;
     let system = admin(&home, &master, "token create system --policy system-framework").await;
