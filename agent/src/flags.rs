@@ -102,8 +102,8 @@ pub struct Flags {
     #[arg(long, env = "MEROS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", default_value = "5secs")]
     pub executor_shutdown_grace_period: String,
 
-    /// Time between TASK_KILLING and SIGTERM for tasks with ports, in which load balancers withdraw them. A
-    /// task's label MEROS_KILL_DELAY overrides it.
+    /// Time between TASK_KILLING and SIGTERM for tasks with ports and services in networks, in which load
+    /// balancers withdraw them. A task's label MEROS_KILL_DELAY overrides it.
     #[arg(long, env = "MEROS_KILL_DELAY", default_value = "1secs")]
     pub kill_delay: String,
 

@@ -36,6 +36,8 @@ labels! {
     PRIORITY_CLASS = "MEROS_PRIORITY_CLASS", [App, Job];
     /// Of a task: the time between the order to kill it and its signal.
     KILL_DELAY = "MEROS_KILL_DELAY", [App, Job];
+    /// Of a task: how long that time may become while gateways have open requests for it.
+    KILL_DELAY_MAX = "MEROS_KILL_DELAY_MAX", [App, Job];
     /// Of a task: further names in its group, or as `/GROUP/NAME` in another, separated by commas.
     DNS_ALIASES = "MEROS_DNS_ALIASES", [App, Job];
     /// Of a task: the groups in which it looks up short names instead of its own, separated by commas.

@@ -38,6 +38,9 @@ pub const PROTOCOL_MAX: u32 = 1;
 /// The feature in the Hello of an agent that answers `Fetch`.
 pub const FETCH_AHEAD: &str = "fetch-ahead";
 
+/// The feature in the Hello of an agent that takes `RoutedTasks`, and of a master that sends them.
+pub const ROUTED_TASKS: &str = "routed-tasks";
+
 /// Begins the features in an agent's Hello that describe its container runtimes. The master passes them on to
 /// frameworks; see `Agent.runtimes` in `extension.proto`.
 pub const RUNTIME_PREFIX: &str = "runtime:";

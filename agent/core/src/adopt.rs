@@ -111,7 +111,12 @@ impl Agent {
         let Some(task) = self.tasks.get_mut(key) else { return };
         if let Phase::Stopping { stop, since, kill_at, .. } = &mut task.phase {
             let left = stop.left(now);
-            *since = now.mono - stop.grace.saturating_sub(left);
+            // A repeated kill counts the grace from SIGTERM, which a task in its delay gets only now.
+            let may_be_delayed = task.spec.has_ports || task.spec.kill_delay.is_some();
+            *since = match may_be_delayed && left > task.spec.kill_grace {
+                true => now.mono,
+                false => now.mono - stop.grace.saturating_sub(left),
+            };
             *kill_at = now.mono + left;
             self.timers.set(*kill_at + DESTROY_TIMEOUT, Timer::Kill(key.clone()));
         } else if task.silent {

@@ -15,6 +15,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::checks::{Command, Watches};
+use crate::clients::OpenRequests;
 use crate::drain::Draining;
 use crate::effect::{Effect, Level};
 use crate::executors::Executors;
@@ -36,7 +37,7 @@ pub(crate) type Out = Outputs<Record, Effect>;
 pub struct Config {
     /// From SIGTERM to SIGKILL for tasks that end because their framework or the agent goes.
     pub shutdown_grace: Duration,
-    /// From a kill to SIGTERM for tasks with ports.
+    /// From a kill to SIGTERM for tasks that may have clients.
     pub kill_delay: Duration,
     /// How long a custom executor that names no time has to shut down (Mesos
     /// `--executor_shutdown_grace_period`).
@@ -109,6 +110,7 @@ pub struct Agent {
     pub(crate) leaving: Option<Leaving>,
     /// As the master said last on this link.
     pub(crate) draining: Option<Draining>,
+    pub(crate) open_requests: OpenRequests,
     pub(crate) timers: Timers,
     pub(crate) counters: Counters,
     rng: StdRng,
@@ -137,6 +139,7 @@ impl Agent {
             completed: VecDeque::new(),
             leaving: None,
             draining: None,
+            open_requests: OpenRequests::default(),
             timers: Timers::default(),
             counters: Counters::default(),
             rng: StdRng::from_seed(seed),
@@ -172,6 +175,9 @@ impl Agent {
                 }
             }
             FromMaster::Kill { task, grace } => self.kill(now, &task, grace, out),
+            FromMaster::RoutedTasks { tasks, is_complete } => {
+                self.set_routed_tasks(now, tasks, is_complete, out);
+            }
             FromMaster::Preempt { task } => self.preempt_task(now, &task, out),
             FromMaster::Acknowledge { task, uuid } => self.acknowledge(now, &task, &uuid, out),
             FromMaster::Apply(operation) => self.apply(now, operation, out),
@@ -209,6 +215,7 @@ impl Agent {
     /// Moves a task whose terminal status was acknowledged, or doesn't have to be, to the completed ones.
     pub(crate) fn retire(&mut self, key: &TaskKey) {
         let Some(task) = self.tasks.remove(key) else { return };
+        self.open_requests.forget(key);
         self.completed.push_back(TaskView::of(&task));
         while self.completed.len() > self.config.completed_max {
             let Some(oldest) = self.completed.pop_front() else { break };

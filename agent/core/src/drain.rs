@@ -83,8 +83,8 @@ impl Agent {
             let own = task.spec.kill_grace;
             let grace = max_grace.map_or(own, |max| own.min(max));
             if task.has_container() {
-                let delay = self.kill_delay(task).min(max_grace.unwrap_or(Duration::MAX) - grace);
-                self.stop_task_after(now, &key, why, Signals { delay, grace }, out);
+                let delay = max_grace.unwrap_or(Duration::MAX) - grace;
+                self.stop_after_clients(now, &key, why, Signals { delay, grace }, out);
             } else {
                 self.kill_in_executor(now, &key, why, Some(grace), out);
             }

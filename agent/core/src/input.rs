@@ -188,6 +188,13 @@ pub enum FromMaster {
         /// In place of the task's own grace.
         grace: Option<Duration>,
     },
+    /// The tasks at which gateways may have open requests.
+    RoutedTasks {
+        /// Each with the longest time for which gateways wait for one of its answers.
+        tasks: Vec<(TaskKey, Duration)>,
+        /// Otherwise the tasks of earlier lists stay.
+        is_complete: bool,
+    },
     /// End a task, since others need what it holds.
     Preempt {
         /// Which.

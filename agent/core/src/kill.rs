@@ -4,8 +4,8 @@
 //! ask, how long the grace is, and what is reported. Each request is on record before it is passed
 //! on, so that an agent that crashes meanwhile asks again.
 //!
-//! A task that may have clients is reported as TASK_KILLING some time before SIGTERM, so that load
-//! balancers can withdraw it first. A restart of the agent ends that delay.
+//! A task that may have clients is reported as TASK_KILLING some time before SIGTERM, so that they
+//! can leave first: see [`crate::clients`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,9 +45,9 @@ impl Agent {
         match self.tasks.get(key) {
             Some(task) => {
                 let is_urgent = grace == Some(Duration::ZERO);
-                let delay = if is_urgent { Duration::ZERO } else { self.kill_delay(task) };
+                let delay = if is_urgent { Duration::ZERO } else { Duration::MAX };
                 let grace = grace.unwrap_or(task.spec.kill_grace);
-                self.stop_task_after(now, key, Why::Killed, Signals { delay, grace }, out);
+                self.stop_after_clients(now, key, Why::Killed, Signals { delay, grace }, out);
             }
             // Its end was heard: the kill crossed it.
             None if self.completed.iter().any(|task| task.spec.key == *key) => {}
@@ -117,6 +117,8 @@ impl Agent {
     ) {
         if self.end_container(now, key, why, signals, out) {
             self.announce_kill(now, key, out);
+            // Also if its framework takes no TASK_KILLING.
+            self.say_readiness(key, out);
         }
     }
 
@@ -145,23 +147,6 @@ impl Agent {
         }
         self.timers.set(kill_at + DESTROY_TIMEOUT, Timer::Kill(key.clone()));
         true
-    }
-
-    /// The time that a task's clients get to leave.
-    pub(crate) fn kill_delay(&self, task: &Task) -> Duration {
-        let own = |task: &Task| {
-            task.spec.kill_delay.or(task.spec.has_ports.then_some(self.config.kill_delay))
-        };
-        // The end of one task of a group ends the others.
-        let group = self.group_of(&task.spec.key);
-        group
-            .iter()
-            .filter_map(|key| self.tasks.get(key))
-            .chain([task])
-            .filter_map(own)
-            .max()
-            .filter(|_| task.pid().is_some())
-            .unwrap_or_default()
     }
 
     /// Handles a timer that was set for `due`, unless a later kill has changed the times.

@@ -33,6 +33,7 @@ pub mod operations;
 pub mod executors;
 
 mod adopt;
+mod clients;
 mod containers;
 mod disk;
 pub mod drain;

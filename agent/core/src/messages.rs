@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId, IdError, OperationId, TaskId};
+use meros_proto::labels::{APP, KILL_DELAY, KILL_DELAY_MAX};
 use meros_proto::link;
 use meros_proto::resources::{
     Conversion, EncodedError, ReservationFormat, ResourceError, Resources,
@@ -91,10 +92,9 @@ impl TaskSpec {
             (None, Err(problem)) => (Some(problem), None),
             (problem, checks) => (problem, checks.ok().flatten().map(Box::new)),
         };
-        let (kill_delay, problem) = match kill_delay(&info) {
-            Ok(delay) => (delay, problem),
-            Err(why) => (None, problem.or(Some(why))),
-        };
+        let delays = [KILL_DELAY, KILL_DELAY_MAX].map(|key| span_of_label(&info, key));
+        let problem = problem.or_else(|| delays.iter().find_map(|delay| delay.clone().err()));
+        let [kill_delay, kill_delay_max] = delays.map(Result::unwrap_or_default);
         let mut labels = info.labels.iter().flat_map(|it| &it.labels);
         let has_plugins = labels.any(|it| it.key().starts_with(crate::task::PLUGIN_LABEL));
         let unprepared = || "plugins can't prepare the tasks of a custom executor".to_owned();
@@ -108,8 +108,10 @@ impl TaskSpec {
             key: TaskKey { framework, task },
             has_ports: !resources.ports().is_empty()
                 || announced.is_some_and(|it| !it.ports.is_empty()),
+            is_job: label(&info, APP).is_some_and(|app| !app.starts_with('/')),
             resources,
             kill_delay,
+            kill_delay_max,
             kill_grace: grace.map_or(KILL_GRACE, span),
             max_completion: info.max_completion_time.as_ref().map(span),
             checks,
@@ -132,7 +134,9 @@ impl TaskSpec {
             resources: Resources::new(),
             kill_grace: KILL_GRACE,
             kill_delay: None,
+            kill_delay_max: None,
             has_ports: false,
+            is_job: false,
             max_completion: None,
             checks: None,
             needs_preparation: false,
@@ -327,9 +331,12 @@ fn span(duration: &v1::DurationInfo) -> Duration {
     Duration::from_nanos(u64::try_from(duration.nanoseconds()).unwrap_or(0))
 }
 
-fn kill_delay(info: &v1::TaskInfo) -> Result<Option<Duration>, String> {
-    const LABEL: &str = meros_proto::labels::KILL_DELAY;
-    let label = info.labels.iter().flat_map(|all| &all.labels).find(|label| label.key() == LABEL);
-    let delay = label.map(|label| spans::parse(label.value())).transpose();
-    delay.map_err(|error| format!("the label {LABEL}: {error}"))
+fn span_of_label(info: &v1::TaskInfo, key: &str) -> Result<Option<Duration>, String> {
+    let span = label(info, key).map(spans::parse).transpose();
+    span.map_err(|error| format!("the label {key}: {error}"))
+}
+
+fn label<'a>(info: &'a v1::TaskInfo, key: &str) -> Option<&'a str> {
+    let mut labels = info.labels.iter().flat_map(|all| &all.labels);
+    labels.find(|label| label.key() == key).map(v1::Label::value)
 }

@@ -11,7 +11,7 @@ use crate::dispatch::{Agent, Out};
 use crate::effect::Effect;
 use crate::executors::{Executors, Kind};
 use crate::status::Status;
-use crate::task::{Task, TaskKey, TaskSpec};
+use crate::task::{Phase, Task, TaskKey, TaskSpec};
 use meros_proto::task_state::is_terminal;
 
 /// The label by which tools found a container's address before there was `ContainerStatus`.
@@ -24,14 +24,16 @@ pub(crate) struct Network {
     /// For [`Status::more`].
     status: Bytes,
     is_of_cluster: bool,
+    /// Other hosts reach the addresses, which they find by the task's name.
+    is_shared: bool,
 }
 
 impl Network {
     /// As Mesos reports it: the first network that the task asked for, with the addresses that it got.
     pub(crate) fn new(task: &TaskSpec, addresses: Vec<IpAddr>) -> Self {
         let first = asked_for(task).next().unwrap_or_default();
-        let networks = vec![with_addresses(first, &addresses)];
-        Self { status: status(task, networks, &addresses), addresses, is_of_cluster: false }
+        let status = status(task, vec![with_addresses(first, &addresses)], &addresses);
+        Self { status, addresses, is_of_cluster: false, is_shared: false }
     }
 
     /// A container has addresses of its own in each CNI network that it names.
@@ -39,7 +41,8 @@ impl Network {
         let named = asked_for(task).filter(|it| it.name.is_some());
         let networks = named.zip(of_each).map(|(info, own)| with_addresses(info, own)).collect();
         let addresses = of_each.concat();
-        Self { status: status(task, networks, &addresses), addresses, is_of_cluster: false }
+        let status = status(task, networks, &addresses);
+        Self { status, addresses, is_of_cluster: false, is_shared: true }
     }
 
     /// A container has one address in all the cluster's networks that it names.
@@ -53,7 +56,8 @@ impl Network {
             all.push(label);
         }
         let addresses = vec![address];
-        Self { status: status(task, networks, &addresses), addresses, is_of_cluster: true }
+        let status = status(task, networks, &addresses);
+        Self { status, addresses, is_of_cluster: true, is_shared: true }
     }
 
     pub(crate) fn addresses(&self) -> &[IpAddr] {
@@ -117,10 +121,17 @@ impl Task {
         }
     }
 
+    /// Whether it is a service whose name leads to all its ports, so that it needn't declare any.
+    pub(crate) fn is_reached_by_name(&self) -> bool {
+        !self.spec.is_job && self.network.as_ref().is_some_and(|network| network.is_shared)
+    }
+
     fn is_ready(&self) -> bool {
         let is_checked = self.spec.checks.as_ref().is_some_and(|it| it.health.is_some());
         let healthy = self.updates.said().iter().rev().find_map(|it| it.status.healthy);
-        self.updates.state() == v1::TaskState::TaskRunning && healthy.unwrap_or(!is_checked)
+        self.updates.state() == v1::TaskState::TaskRunning
+            && !matches!(self.phase, Phase::Stopping { .. })
+            && healthy.unwrap_or(!is_checked)
     }
 }
 

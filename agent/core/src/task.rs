@@ -73,8 +73,12 @@ pub struct TaskSpec {
     pub kill_grace: Duration,
     /// From a kill to SIGTERM, by the label `MEROS_KILL_DELAY`. `None`: the agent's default.
     pub kill_delay: Option<Duration>,
+    /// The limit of that time while it has open requests, by `MEROS_KILL_DELAY_MAX`. `None`: the gateways' timeout.
+    pub kill_delay_max: Option<Duration>,
     /// Whether it has ports on the host or announces some, and so may have clients.
     pub has_ports: bool,
+    /// Its label `MEROS_APP` names a job, and no app or pod.
+    pub is_job: bool,
     /// It fails when it runs for longer.
     pub max_completion: Option<Duration>,
     /// What is looked at while it runs, if anything is.

@@ -111,6 +111,8 @@ async fn report(
         groups: config.groups.clone(),
         http_port: config.http.port().into(),
         https_port: config.https.port().into(),
+        answer_timeout_seconds: u32::try_from(config.proxy.answer_timeout.as_secs())
+            .unwrap_or(u32::MAX),
     });
     let (mut states, mut reported) = (gateway.ports.state.subscribe(), None);
     // The requests of a time without a leader would look like a burst.
@@ -121,10 +123,13 @@ async fn report(
         let state = State { refusing, ..states.borrow_and_update().clone() };
         let state = (reported.replace(state.clone()).as_ref() != Some(&state)).then_some(state);
         let traffic = gateway.proxy.take_traffic();
-        permit.send(Report { hello: hello.take(), applied: number, state, traffic });
+        // Read after `number`, so it covers all instances that this update has removed.
+        let finishing = gateway.proxy.finishing();
+        permit.send(Report { hello: hello.take(), applied: number, state, traffic, finishing });
         tokio::select! {
             () = sleep(REPORT_INTERVAL) => {}
             () = gateway.proxy.demand() => {}
+            () = gateway.proxy.finished() => {}
             Ok(()) = applied.changed() => {}
             Ok(()) = states.changed() => {}
         }

@@ -86,6 +86,8 @@ pub(super) struct Session {
     to_master: mpsc::Sender<link::FromAgent>,
     from_master: Streaming<link::FromMaster>,
     registered: bool,
+    /// Masters before 0.4.0 don't say which tasks have open requests.
+    sends_routed_tasks: bool,
     /// Goodbye was said: the master ends the stream, which is no loss then.
     leaving: bool,
     /// Why the master won't have this agent now.
@@ -127,7 +129,7 @@ impl Session {
         features: &[String],
     ) -> Result<Self, NotOpened> {
         let (to_master, queued) = mpsc::channel(WINDOW);
-        let hello = translate::hello(features.to_vec());
+        let hello = translate::hello([features, &[versions::ROUTED_TASKS.to_owned()]].concat());
         to_master.try_send(hello).expect("the queue was made for more than one message");
         let mut request = tonic::Request::new(ReceiverStream::new(queued));
         if let Some(lost) = lost.and_then(|lost| lost.parse().ok()) {
@@ -160,6 +162,10 @@ impl Session {
                     to_master,
                     from_master,
                     registered: false,
+                    sends_routed_tasks: hello
+                        .features
+                        .iter()
+                        .any(|it| it == versions::ROUTED_TASKS),
                     leaving: false,
                     refusal: None,
                     master: String::new(),
@@ -277,6 +283,12 @@ impl Session {
                 }
                 let (agent, channel) = (agent.clone(), self.channel.clone());
                 masters.set_registration(Some(Registration { master, agent, channel }));
+                if !self.sends_routed_tasks {
+                    // This master would never release the tasks that an earlier one has listed.
+                    let message = FromMaster::RoutedTasks { tasks: Vec::new(), is_complete: true };
+                    let input = Input::FromMaster { session: self.number, message };
+                    inbox.send(input).await.map_err(|_| Ended::Asked)?;
+                }
             }
             // The master ends the stream at once, which says less than this.
             FromMaster::Refused { reason, .. } => self.refusal = Some(reason.clone()),

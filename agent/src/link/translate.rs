@@ -116,6 +116,14 @@ fn heard(message: from_master::Message) -> Result<Option<FromMaster>, Box<dyn st
             task: key(&kill.framework_id, &kill.task_id)?,
             grace: kill.grace_period_ms.map(Duration::from_millis),
         },
+        Message::RoutedTasks(list) => {
+            // Some ids come from gateways, and a wrong one must not end the stream.
+            let tasks = list.tasks.iter().filter_map(|task| {
+                let timeout = Duration::from_secs(task.timeout_seconds.into());
+                Some((key(&task.framework_id, &task.task_id).ok()?, timeout))
+            });
+            FromMaster::RoutedTasks { tasks: tasks.collect(), is_complete: list.complete }
+        }
         Message::PreemptTask(preempt) => {
             FromMaster::Preempt { task: key(&preempt.framework_id, &preempt.task_id)? }
         }

@@ -13,6 +13,7 @@ mod routing;
 mod certificates;
 mod followers;
 mod instances;
+mod routed_tasks;
 mod routes;
 
 pub mod orders;
@@ -26,4 +27,5 @@ mod tests;
 pub use certificates::Loaded;
 pub use followers::GatewayId;
 pub use instances::Endpoints;
+pub use routed_tasks::AgentLists;
 pub use routing::{Routing, Snapshot};

@@ -3,19 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meros_gateway_link::{Challenge, Cluster, Hello, State, Update};
+use meros_gateway_link::{Challenge, Cluster, FinishingInstance, Hello, State, Update};
 use meros_objects::kinds::acme::{AcmeAccount, AcmeCertificate};
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::{Namespace, of_role};
 use meros_objects::kinds::route::Route;
 use meros_objects::{Event, Key, Spec, Table};
-use meros_proto::time::Timestamp;
+use meros_proto::services::endpoint::Readiness;
+use meros_proto::time::{Mono, Timestamp};
 use meros_services::Entry;
 use meros_usage_link::AppKey;
 
 use crate::certificates::{Certificates, Loaded};
 use crate::followers::{Follower, Followers, Gateway, GatewayId, Item};
 use crate::instances::{self, Endpoints, Instances, Task};
+use crate::routed_tasks::{AgentLists, Knowledge, RoutedTasks, TaskRef};
 use crate::routes::{Routed, Routes, link_key, reservation_key};
 
 /// The most streams of gateways.
@@ -35,6 +37,9 @@ pub struct Routing {
     challenges: BTreeMap<String, Challenge>,
     masters: Vec<String>,
     followers: Followers,
+    routed_tasks: RoutedTasks,
+    /// The longest timeout in the rules of each route to an app.
+    timeouts: BTreeMap<AppKey, BTreeMap<Key, u32>>,
     last_id: GatewayId,
     has_objects: bool,
     has_certificates: bool,
@@ -97,6 +102,7 @@ impl Routing {
         change.removed.iter().for_each(|it| self.set_task(it.key(), None));
         for agent in change.settled_agents {
             self.awaited_agents.remove(&agent);
+            self.routed_tasks.settle_agent(&agent);
             self.followers.mark(&Item::SettledAgent(agent));
         }
     }
@@ -165,6 +171,7 @@ impl Routing {
             return Err(format!("{GATEWAYS_MAX} gateways are connected"));
         }
         self.last_id += 1;
+        self.routed_tasks.add_gateway(self.last_id, hello.answer_timeout_seconds);
         let gateway = Gateway { hello, state: State::default() };
         self.followers.0.insert(self.last_id, Follower { gateway, ..Follower::default() });
         Ok(self.last_id)
@@ -176,6 +183,26 @@ impl Routing {
         if let Some(state) = state {
             follower.gateway.state = state;
         }
+    }
+
+    /// Takes the other part of a report: the removed instances with open requests after the update `applied`.
+    pub fn report_finishing(&mut self, id: GatewayId, applied: u64, open: Vec<FinishingInstance>) {
+        self.routed_tasks.report(id, applied, open);
+    }
+
+    /// An agent has registered, and needs the list of its routed tasks.
+    pub fn add_agent(&mut self, agent: &str) {
+        self.routed_tasks.add_agent(agent);
+    }
+
+    /// The agents' lists of routed tasks that have changed since the last call.
+    pub fn take_agent_lists(&mut self, now: Mono) -> AgentLists {
+        let known = Knowledge {
+            is_complete: self.is_complete(),
+            has_routes: self.has_routes(),
+            awaited_agents: &self.awaited_agents,
+        };
+        self.routed_tasks.take_lists(now, |id| self.followers.0.contains_key(&id), &known)
     }
 
     pub fn remove_gateway(&mut self, id: GatewayId) {
@@ -198,6 +225,7 @@ impl Routing {
         if update != Update::default() {
             follower.sent += 1;
             update.number = follower.sent;
+            self.routed_tasks.note_update(id, update.number);
             if update.reset || !update.routes.is_empty() || !update.certificates.is_empty() {
                 follower.configured = update.number;
             }
@@ -255,9 +283,44 @@ impl Routing {
                 self.followers.mark(&Item::Instance(key.clone()));
             }
         }
+        self.set_timeouts(key, old.as_deref(), new.as_deref());
         let [removed, added] = [&old, &new].map(|it| it.iter().flat_map(|it| it.wildcards()));
         for wildcard in self.routes.wildcards.exchange(removed, added) {
             self.mark_grants_below(wildcard.trim_start_matches('*'));
+        }
+    }
+
+    /// Notes the timeouts of a changed route, and reviews the tasks of the apps for which that changes something.
+    fn set_timeouts(&mut self, key: &Key, old: Option<&Routed>, new: Option<&Routed>) {
+        let rules = new.iter().flat_map(|route| &route.spec.rules);
+        let timeout = rules.map(|rule| rule.timeout_seconds).max().unwrap_or(0);
+        let backends = BTreeSet::from_iter(new.into_iter().flat_map(Routed::apps));
+        for app in old.into_iter().flat_map(Routed::apps).chain(backends.iter().cloned()) {
+            let timeout = backends.contains(&app).then_some(timeout);
+            let of_app = self.timeouts.entry(app.clone()).or_default();
+            let has_changed = set(of_app, key.clone(), timeout) != timeout;
+            if of_app.is_empty() {
+                self.timeouts.remove(&app);
+            }
+            if has_changed {
+                for entry in self.tasks_of(&app) {
+                    self.review_routed_task(&entry);
+                }
+            }
+        }
+    }
+
+    /// Tells `routed_tasks` whether gateways may choose a task that is, or was, an instance of a backend.
+    fn review_routed_task(&mut self, entry: &Entry) {
+        let app = self.instances.all.get(entry.key()).map(|task| &task.app);
+        let timeout = app.and_then(|app| self.timeouts.get(app)?.values().max().copied());
+        let endpoint = entry.endpoint();
+        let is_unready = endpoint.readiness() == Readiness::NotReady;
+        let task = TaskRef { agent: endpoint.agent_id, key: endpoint.key };
+        match timeout {
+            None => self.routed_tasks.withdraw(task),
+            Some(_) if is_unready => self.routed_tasks.disregard(&task),
+            Some(timeout) => self.routed_tasks.serve(&task, timeout),
         }
     }
 
@@ -283,8 +346,10 @@ impl Routing {
         let is_backend = |it: &Task| self.routes.backends.has(&it.app);
         let new = entry.and_then(|it| Task::of(it, &self.objects));
         let is_sent = new.as_ref().is_some_and(is_backend);
-        if self.instances.replace(key, new).as_ref().is_some_and(is_backend) || is_sent {
+        let old = self.instances.replace(key, new).filter(is_backend);
+        if let Some(entry) = entry.filter(|_| is_sent).or(old.as_ref().map(|task| &task.entry)) {
             self.followers.mark(&Item::Instance(key.to_owned()));
+            self.review_routed_task(entry);
         }
     }
 

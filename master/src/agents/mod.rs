@@ -33,6 +33,7 @@ use tracing::{Instrument, debug, info, info_span, warn};
 use crate::agents::incoming::{AgentInput, InvalidMessage};
 use crate::api::Api;
 use crate::connections::OutgoingQueue;
+use crate::gateway::RoutedTasksFeed;
 use crate::log::raft::Membership;
 use crate::metrics::Counter;
 use crate::secrets::{Delivery, LinkGrants};
@@ -72,6 +73,7 @@ impl AgentLink for AgentLinkService {
         let (link, outgoing) = self.api.connections.open_link();
         let grants = LinkGrants::new(Arc::clone(&self.api.secrets));
         let (delivery, values) = Delivery::new(Arc::clone(&grants), &connection);
+        let routed_tasks = RoutedTasksFeed::new(Arc::clone(&self.api.gateways));
         let span = info_span!("link", link = link.0, peer = %connection.peer);
         let session = Session {
             api: Arc::clone(&self.api),
@@ -80,14 +82,16 @@ impl AgentLink for AgentLinkService {
             connection,
             overflown: outgoing.overflown.clone(),
             ended: CancellationToken::new(),
+            routed_tasks: Arc::clone(&routed_tasks),
         };
         let found = self.api.masters.read_state(|registry| (registry.trust(), registry.version()));
         let (trust, version) = found.map_err(|error| Status::unavailable(error.to_string()))?;
         let cluster_updates = cluster_updates(self.api.masters.membership(), trust, version);
         let beside_core =
             stream::select(cluster_updates, ReceiverStream::new(values).map(|it| *it));
+        let beside_core = stream::select(beside_core, routed_tasks.messages());
         let outgoing_messages =
-            outgoing_messages(outgoing, grants, beside_core, session.ended.clone());
+            outgoing_messages(outgoing, grants, routed_tasks, beside_core, session.ended.clone());
         self.api.tasks.spawn(session.run(request.into_inner(), delivery).instrument(span));
         Ok(Response::new(outgoing_messages))
     }
@@ -112,12 +116,17 @@ fn cluster_updates(
 fn outgoing_messages(
     outgoing: OutgoingQueue<Box<AgentMessage>>,
     grants: Arc<LinkGrants>,
+    routed_tasks: Arc<RoutedTasksFeed>,
     beside_core: impl Stream<Item = FromMaster> + Send + 'static,
     ended: CancellationToken,
 ) -> Pin<Box<dyn Stream<Item = Result<FromMaster, Status>> + Send>> {
     let overflown = outgoing.overflown;
-    let messages =
-        ReceiverStream::new(outgoing.queue).map(move |it| outgoing::with_grants(*it, &grants));
+    let messages = ReceiverStream::new(outgoing.queue).map(move |message| {
+        if let AgentMessage::Registered { agent, .. } = &*message {
+            routed_tasks.register(agent);
+        }
+        outgoing::with_grants(*message, &grants)
+    });
     // `beside_core` never ends, so the stream ends with the queue.
     let messages =
         stream::select(messages.map(Some).chain(stream::iter([None])), beside_core.map(Some));
@@ -132,7 +141,8 @@ fn outgoing_messages(
 }
 
 fn hello() -> FromMaster {
-    FromMaster { message: Some(from_master::Message::Hello(versions::hello())) }
+    let hello = Hello { features: vec![versions::ROUTED_TASKS.to_owned()], ..versions::hello() };
+    FromMaster { message: Some(from_master::Message::Hello(hello)) }
 }
 
 /// The task that reads one agent's stream.
@@ -144,6 +154,7 @@ struct Session {
     overflown: CancellationToken,
     /// Cancelled when the stream to the agent has ended.
     ended: CancellationToken,
+    routed_tasks: Arc<RoutedTasksFeed>,
 }
 
 /// Why the master ended a session.
@@ -231,6 +242,9 @@ impl Session {
         };
         if !crate::api::authorize::admits_agent(&self.api.guard, &self.connection) {
             return Err(SessionError::NotAuthorized);
+        }
+        if features.iter().any(|it| it == versions::ROUTED_TASKS) {
+            self.routed_tasks.enable();
         }
         while let Some(message) = next(messages).await? {
             if let from_agent::Message::SecretRequest(request) = message {

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::{acme, certificates, sources};
+use super::{acme, certificates, routed_tasks, sources};
 use crate::connections::lock;
 use crate::log::raft::Membership;
 use crate::secrets::Secrets;
@@ -33,13 +33,14 @@ pub(crate) struct Gateways {
     pub(super) reported: watch::Sender<()>,
     /// There may be something to order.
     pub(super) replan: Notify,
+    pub(super) agents: Mutex<routed_tasks::Recipients>,
     pages: Changes,
 }
 
 impl Gateways {
     pub(crate) fn new(secrets: Arc<Secrets>, pages: Changes) -> Arc<Self> {
-        let (routing, changed, reported, replan) = Default::default();
-        Arc::new(Self { secrets, routing, changed, reported, replan, pages })
+        let (routing, changed, reported, replan, agents) = Default::default();
+        Arc::new(Self { secrets, routing, changed, reported, replan, agents, pages })
     }
 
     /// Keeps it current while this master leads. Call it before the endpoint table's feed starts.
@@ -61,6 +62,7 @@ impl Gateways {
             tasks.spawn(sources::follow_objects(Arc::clone(&self)));
             tasks.spawn(sources::follow_endpoints(Arc::clone(&self), hub, derived));
             tasks.spawn(certificates::follow(Arc::clone(&self)));
+            tasks.spawn(routed_tasks::distribute(Arc::clone(&self)));
             tasks.spawn(acme::keep_certificates(self));
             while tasks.join_next().await.is_some() {}
         }

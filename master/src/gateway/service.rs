@@ -101,10 +101,11 @@ impl Link {
         }
     }
 
-    fn take(&self, Report { applied, state, traffic, hello: _ }: Report) {
+    fn take(&self, Report { applied, state, traffic, finishing, hello: _ }: Report) {
         self.api.usage.report_traffic(self.id, traffic);
         let (gateways, has_state) = (&self.api.gateways, state.is_some());
         gateways.routing().report(self.id, applied, state.map(bounded));
+        gateways.routing().report_finishing(self.id, applied, finishing);
         gateways.reported.send_replace(());
         if has_state {
             gateways.announce();

@@ -1,6 +1,7 @@
 //! Routes, domains and certificates, from the command line through the leader and real gateways to `curl`.
 
 mod acme;
+mod open_requests;
 mod pebble;
 mod routes;
 mod site;

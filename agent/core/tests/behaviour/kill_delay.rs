@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use meros_agent_core::exit::Exit;
-use meros_agent_core::input::{Found, FromMaster};
+use meros_agent_core::input::{ContainerEvent, Found, FromMaster};
+use meros_agent_core::task::TaskKey;
+use meros_agent_core::{Effect, Input};
+use meros_proto::ids::ContainerId;
 use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::v1::TaskState::{TaskError, TaskKilling};
 use meros_proto::v1::framework_info::capability::Type::TaskKillingState;
 
-use crate::bench::{Bench, SECOND, framework, resources, task};
+use crate::bench::{BOOT, Bench, SECOND, framework, resources, task};
 
 fn server() -> v1::TaskInfo {
     v1::TaskInfo {
@@ -19,7 +22,11 @@ fn server() -> v1::TaskInfo {
 }
 
 fn with_delay(task: v1::TaskInfo, delay: &str) -> v1::TaskInfo {
-    let label = v1::Label { key: Some("MEROS_KILL_DELAY".into()), value: Some(delay.into()) };
+    with_label(task, "MEROS_KILL_DELAY", delay)
+}
+
+fn with_label(task: v1::TaskInfo, key: &str, value: &str) -> v1::TaskInfo {
+    let label = v1::Label { key: Some(key.into()), value: Some(value.into()) };
     v1::TaskInfo { labels: Some(v1::Labels { labels: vec![label] }), ..task }
 }
 
@@ -83,9 +90,123 @@ fn an_agent_that_restarts_during_the_delay_sends_sigterm_at_once() {
 
 #[test]
 fn a_task_with_an_unreadable_delay_is_refused() {
+    for label in ["MEROS_KILL_DELAY", "MEROS_KILL_DELAY_MAX"] {
+        let mut bench = Bench::registered();
+        bench.run(with_label(server(), label, "soon"));
+        assert_eq!(bench.states(), [TaskError]);
+    }
+}
+
+#[test]
+fn a_member_of_a_network_is_withdrawn_and_gets_the_delay_without_ports_unless_it_is_a_job() {
+    for (app, delay) in [("/shop/db", 1), ("shop.report", 0)] {
+        let mut bench = Bench::registered();
+        let key = bench.run(with_label(task("t"), "MEROS_APP", app));
+        let container = bench.launched();
+        let joined = ContainerEvent::Joined { address: [10, 0, 0, 2].into() };
+        bench.tell(Input::Container(container.clone(), joined));
+        bench.start(&container);
+        bench.effects();
+        bench.kill(&key, None);
+        assert_eq!(signals(&mut bench), [(delay, 3)]);
+        let is_withdrawal =
+            |effect: &Effect| matches!(effect, Effect::Readiness { is_ready: false, .. });
+        assert!(bench.effects().iter().any(is_withdrawal));
+    }
+}
+
+/// A running task for whose answers gateways wait 8 s.
+fn routed(task: v1::TaskInfo) -> (Bench, TaskKey, ContainerId) {
     let mut bench = Bench::registered();
-    bench.run(with_delay(server(), "soon"));
-    assert_eq!(bench.states(), [TaskError]);
+    let key = bench.run_for(framework(&[TaskKillingState]), task);
+    let container = bench.launched();
+    bench.start(&container);
+    bench.hear(FromMaster::RoutedTasks {
+        tasks: vec![(key.clone(), 8 * SECOND)],
+        is_complete: true,
+    });
+    (bench, key, container)
+}
+
+fn empty_list(is_complete: bool) -> FromMaster {
+    FromMaster::RoutedTasks { tasks: Vec::new(), is_complete }
+}
+
+#[test]
+fn sigterm_follows_the_last_request_but_not_before_the_delay() {
+    for (requests_last, expected) in [(0, 1), (4, 0)] {
+        let (mut bench, key, _) = routed(server());
+        bench.kill(&key, Some(5 * SECOND));
+        bench.pass(requests_last * SECOND);
+        bench.kill(&key, Some(5 * SECOND));
+        assert!(bench.kills().is_empty());
+        bench.hear(empty_list(true));
+        assert_eq!(signals(&mut bench), [(expected, 5)]);
+    }
+}
+
+#[test]
+fn open_requests_delay_sigterm_up_to_the_limit() {
+    let limited = |limit| with_label(server(), "MEROS_KILL_DELAY_MAX", limit);
+    for (task, grace, expected) in [
+        (server(), None, (8, 3)),
+        (limited("9s"), None, (9, 3)),
+        (limited("0s"), None, (1, 3)),
+        (server(), Some(Duration::ZERO), (0, 0)),
+    ] {
+        let (mut bench, key, _) = routed(task);
+        bench.kill(&key, grace);
+        assert_eq!(signals(&mut bench), [expected]);
+        bench.hear(empty_list(true));
+        assert!(bench.kills().is_empty(), "it has its signal");
+    }
+}
+
+#[test]
+fn a_drain_waits_for_requests_within_its_maximum_grace() {
+    for (most, expected) in [(None, (8, 3)), (Some(7), (4, 3))] {
+        let (mut bench, ..) = routed(server());
+        bench.hear(FromMaster::Drain { max_grace: most.map(Duration::from_secs), for_good: false });
+        assert_eq!(signals(&mut bench), [expected]);
+    }
+}
+
+#[test]
+fn the_wait_outlasts_a_failover_until_the_new_leader_knows_the_requests() {
+    let (mut bench, key, _) = routed(server());
+    bench.kill(&key, None);
+    bench.tell(Input::LinkDown { session: 1 });
+    bench.register(1);
+    bench.kill(&key, None);
+    bench.hear(empty_list(false));
+    bench.pass(4 * SECOND);
+    assert!(bench.kills().is_empty());
+    bench.hear(empty_list(true));
+    assert_eq!(signals(&mut bench), [(0, 3)]);
+}
+
+#[test]
+fn a_restart_during_the_wait_leaves_the_task_its_grace() {
+    let (mut bench, key, container) = routed(server());
+    bench.kill(&key, None);
+    let mut bench = Bench::replayed(bench.log);
+    bench.pass(5 * SECOND);
+    bench.begin(BOOT, vec![(container, Found::Running { pid: 42 })]);
+    bench.register(1);
+    bench.kill(&key, None);
+    assert_eq!(bench.kills().last(), Some(&(3 * SECOND)));
+}
+
+#[test]
+fn nothing_waits_for_a_task_that_gateways_cannot_withdraw() {
+    let mut bench = Bench::registered();
+    let (key, _) = bench.started(server());
+    bench.hear(FromMaster::RoutedTasks {
+        tasks: vec![(key.clone(), 8 * SECOND)],
+        is_complete: true,
+    });
+    bench.kill(&key, None);
+    assert_eq!(signals(&mut bench), [(1, 3)]);
 }
 
 #[test]

@@ -153,6 +153,9 @@ impl Exchange {
         let Some((stream, early)) = connection.into_tunnel().await else {
             return self.refuse(Refusal::BadAnswer);
         };
+        if let Some((lease, _)) = &mut self.upstream {
+            lease.become_tunnel();
+        }
         let client = Rc::clone(&self.client);
         let mut response = self.answer(response.map(|_| Bytes::new()));
         client.tunnel.set(

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU16, AtomicUsize};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use meros_gateway_link::Update;
+use meros_gateway_link::{FinishingInstance, Update};
 use meros_usage_link::{AppKey, Traffic};
 use rustix::net::sockopt;
 use rustls::ServerConfig;
@@ -123,6 +123,16 @@ impl Proxy {
     /// Returns when requests have begun to wait for an app.
     pub async fn demand(&self) {
         self.shared.routing.activity.demand.notified().await;
+    }
+
+    /// The removed instances that still have open requests.
+    pub fn finishing(&self) -> Vec<FinishingInstance> {
+        self.shared.routing.finishing()
+    }
+
+    /// Returns when one of those has finished its last request.
+    pub async fn finished(&self) {
+        self.shared.routing.finished().await;
     }
 
     /// The text for Prometheus, with the caller's `gauges`: name, help and value.

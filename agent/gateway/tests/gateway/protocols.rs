@@ -153,6 +153,31 @@ async fn a_websocket_is_a_tunnel_only_if_both_sides_agree() {
 }
 
 #[tokio::test]
+async fn a_removed_instance_is_reported_until_its_last_answer_has_ended_but_for_no_websocket() {
+    let (instance, app) = manual("shop", "a");
+    let (site, _) = Site::with("", vec![route("shop")], vec![instance]).await;
+    let (mut socket, mut tunnel) =
+        (site.begin(get("shop.test", &UPGRADE)).await, app.request().await);
+    tunnel.send(SWITCH).await;
+    assert_eq!(socket.reply().await.header("upgrade"), "websocket");
+    let (mut client, mut server) = (site.begin(get("shop.test", &[])).await, app.request().await);
+    server.send("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nfirst").await;
+    client.until("first").await;
+
+    site.leader.send(Update { removed_instances: vec!["a".into()], ..Update::default() }).await;
+    let finishing = site.leader.seen.borrow().reports.last().unwrap().finishing.clone();
+    assert_eq!(
+        Vec::from_iter(finishing.iter().map(|it| (&*it.key, &*it.agent_id))),
+        [("a", "agent-a")]
+    );
+    server.send("last").await;
+    client.until("last").await;
+    site.leader.until(|seen| seen.reports.last().unwrap().finishing.is_empty()).await;
+    tunnel.send("still open").await;
+    socket.until("still open").await;
+}
+
+#[tokio::test]
 async fn grpc_streams_in_both_directions_and_ends_with_its_status() {
     let service = Leader::start();
     let (site, _) = Site::with(

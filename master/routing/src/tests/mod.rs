@@ -2,6 +2,7 @@
 
 mod orders;
 mod pem;
+mod routed_tasks;
 mod updates;
 mod view;
 

@@ -14,6 +14,7 @@ use ring::digest::{SHA256, digest};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::open_requests::{Counter, OpenRequest};
 use super::traffic::Counts;
 use super::{Rule, Target};
 use crate::refusal::Refusal;
@@ -46,6 +47,7 @@ pub(crate) struct Wish<'a> {
 pub(crate) struct Lease {
     pub(crate) target: Arc<Target>,
     pub(crate) is_canary: bool,
+    request: Option<OpenRequest>,
 }
 
 #[derive(Default)]
@@ -64,6 +66,7 @@ struct Member {
     revision: String,
     is_suspect: bool,
     ports: Vec<Port>,
+    requests: Arc<Counter>,
 }
 
 struct Port {
@@ -89,7 +92,7 @@ impl App {
         self.on_demand.load(Relaxed) > 0
     }
 
-    pub(super) fn put(&self, instance: &Instance) {
+    pub(super) fn put(&self, instance: &Instance, requests: Arc<Counter>) {
         if instance.ready != Some(true) {
             return self.remove(&instance.key);
         }
@@ -110,6 +113,7 @@ impl App {
             revision: instance.revision.clone(),
             is_suspect: instance.suspect,
             ports: ports.collect(),
+            requests,
         });
         self.changed.notify_waiters();
     }
@@ -181,7 +185,15 @@ impl App {
         let target = Arc::clone(all.ready[at].offer(wish)?.1);
         target.busy.fetch_add(1, Relaxed);
         target.begin_trial(wish.now);
-        Some(Lease { target, is_canary: is_canary(&all.ready[at]) })
+        let member = &all.ready[at];
+        Some(Lease { target, is_canary: is_canary(member), request: Some(member.requests.open()) })
+    }
+}
+
+impl Lease {
+    /// A WebSocket doesn't end by itself, so it doesn't delay the signal on which its instance closes it.
+    pub(crate) fn become_tunnel(&mut self) {
+        self.request = None;
     }
 }
 

@@ -12,6 +12,7 @@ mod rule;
 mod target;
 
 pub(crate) mod certificates;
+mod open_requests;
 pub(crate) mod path;
 mod traffic;
 

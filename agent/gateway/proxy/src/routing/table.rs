@@ -4,11 +4,12 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard};
 
-use meros_gateway_link::{self as link, Cluster, Instance, Update};
+use meros_gateway_link::{self as link, Cluster, FinishingInstance, Instance, Update};
 use meros_usage_link::AppKey;
 
 use super::certificates::Certificates;
 use super::domains::Domains;
+use super::open_requests::OpenRequests;
 use super::traffic::Activity;
 use super::{App, Backend, Route, Rule};
 use crate::sync::{lock, read, write};
@@ -47,6 +48,7 @@ struct Received {
     cluster: Cluster,
     routes: HashMap<String, Installed>,
     instances: HashMap<String, Instance>,
+    open_requests: OpenRequests,
     /// With the number of backends and instances that name each.
     apps: HashMap<AppKey, (Arc<App>, usize)>,
     /// The instances of each awaited agent that weren't sent since the last reset.
@@ -109,6 +111,15 @@ impl Routing {
             cluster: received.cluster.clone(),
             problems: table.certificates.problems(),
         }
+    }
+
+    pub(crate) fn finishing(&self) -> Vec<FinishingInstance> {
+        lock(&self.received).open_requests.finishing()
+    }
+
+    pub(crate) async fn finished(&self) {
+        let finished = Arc::clone(&lock(&self.received).open_requests.finished);
+        finished.notified().await;
     }
 
     pub(crate) fn routes(&self) -> Vec<Arc<Route>> {
@@ -185,11 +196,12 @@ impl Received {
     }
 
     fn put_instance(&mut self, new: Instance) {
-        self.use_app(new.app.as_ref()).put(&new);
+        let app = self.use_app(new.app.as_ref());
         match self.instances.get(&new.key) {
             Some(old) if old.app == new.app => drop(self.release_app(new.app.as_ref())),
             _ => self.remove_instance(&new.key),
         }
+        app.put(&new, self.open_requests.put(&new));
         self.instances.insert(new.key.clone(), new);
     }
 
@@ -199,6 +211,7 @@ impl Received {
         {
             app.remove(key);
         }
+        self.open_requests.remove(key);
     }
 
     fn use_app(&mut self, key: Option<&AppKey>) -> Arc<App> {
