@@ -580,7 +580,7 @@ paths:
                         role: {type: string}
                         labels: {type: object, additionalProperties: {type: string}}
                         deployments: {type: array, items: {type: object}}
-                        progress: {type: object}
+                        progress: {type: object, description: 'Of an update: updated, instances, waitsFor, and failure with message and attempts while agents cannot get its images or URIs'}
                         lastTaskFailure: {type: object}
                         autoscale: {type: object, description: 'min, max, and lastDecision and lastChange with at, from, to and reason'}
                         rolledBack: {type: string, description: 'Why the last update was rolled back; unknown after a failover'}

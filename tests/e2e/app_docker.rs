@@ -303,8 +303,10 @@ async fn a_mistyped_tag_stops_no_instance() {
     .await;
     assert_eq!(crate::marathon::ids(&running(&dev.marathon, "/db", 1).await), before);
 
+    assert_eq!(dev.marathon.get("/v2/statuses").await["statuses"][0]["state"], "failing");
+
     app["env"] = json!({"V": "2"});
-    let changed = dev.marathon.put("/v2/apps/db?force=true", &app).await;
+    let changed = dev.marathon.put("/v2/apps/db", &app).await;
     crate::marathon::deployed(&dev.marathon, &changed).await;
     assert_ne!(crate::marathon::ids(&running(&dev.marathon, "/db", 1).await), before);
     dev.stop().await;

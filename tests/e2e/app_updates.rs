@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 
 use crate::app_options::shell;
+use crate::app_routes::says;
 use crate::app_waiting::check;
 use crate::cluster::Dev;
 use crate::http::{list, text};
-use crate::marathon::{deploy, deployed, sleeper};
+use crate::marathon::{deploy, deployed, ids, sleeper, tasks};
 use crate::wait::until;
 
 async fn meros(dev: &Dev, line: &str, code: i32, words: &[&str]) {
@@ -117,5 +118,40 @@ async fn a_new_app_has_the_default_sizes_of_its_namespace() {
         let app = &dev.marathon.get(&format!("/v2/apps/{name}")).await["app"];
         assert_eq!([app["cpus"].as_f64(), app["mem"].as_f64()], [Some(cpus), Some(mem)], "{name}");
     }
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn an_update_whose_files_are_missing_fails_and_its_correction_needs_no_force() {
+    let dev = Dev::start(&["--agents", "1"]).await;
+    dev.is_whole().await;
+    let present = dev.home.write("present", "x");
+    let write = |name: &str, id: &str, file: &str, over_capacity: u32| {
+        let mut app = sleeper(id, 1);
+        app["fetch"] = json!([{"uri": file}]);
+        app["upgradeStrategy"] =
+            json!({"minimumHealthCapacity": over_capacity, "maximumOverCapacity": over_capacity});
+        format!("meros apply -f {} --monitor 0s", dev.home.write(name, app))
+    };
+    let missing = dev.home.join("mistyped");
+    let stops_first = async {
+        says(&dev, &write("a.json", "/a", &present, 0), 0, &[]).await;
+        let before = ids(&tasks(&dev.marathon, "/a").await);
+        let wrong = write("a.json", "/a", &missing, 0);
+        for _ in 0..2 {
+            says(&dev, &wrong, 1, &["the update of /a is failing", "mistyped"]).await;
+        }
+        says(&dev, "meros apps | grep '/a '", 0, &["failing"]).await;
+        says(&dev, "meros status | grep '/a '", 0, &["failing", "mistyped"]).await;
+        assert_eq!(ids(&tasks(&dev.marathon, "/a").await), before);
+        says(&dev, &write("a.json", "/a", &dev.home.write("other", "y"), 0), 0, &[]).await;
+    };
+    let starts_first = async {
+        says(&dev, &write("b.json", "/b", &present, 1), 0, &[]).await;
+        says(&dev, &write("b.json", "/b", &missing, 1), 1, &["can't be started"]).await;
+        says(&dev, &write("b.json", "/b", &present, 1), 0, &[]).await;
+    };
+    tokio::join!(stops_first, starts_first);
+    says(&dev, "meros status", 0, &["nothing needs attention"]).await;
     dev.stop().await;
 }

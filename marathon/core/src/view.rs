@@ -123,8 +123,13 @@ impl View {
         let is_update = revisions.other_stable(app).is_some() || !all().all(|it| is_new(&it));
         let held =
             || revisions.is_held().then(|| "it waits for the apps that it depends on".to_owned());
-        let waits_for = self.fetches.get(&app.id).map(FetchWait::to_string).or_else(held);
-        is_update.then_some(Progress { updated: updated.min(instances), instances, waits_for })
+        let wait = self.fetches.get(&app.id);
+        let waits_for = wait.map(FetchWait::to_string).or_else(held);
+        let problem = wait.filter(|wait| wait.is_failing).and_then(|wait| wait.problem.as_ref());
+        let failure =
+            problem.map(|it| FetchFailure { message: it.to_string(), attempts: it.attempts });
+        let updated = updated.min(instances);
+        is_update.then_some(Progress { updated, instances, waits_for, failure })
     }
 
     /// The revisions of an app that are still kept, the oldest first. The last one is the target.
@@ -163,6 +168,18 @@ pub struct Progress {
     /// Why no old instance stops, if agents have yet to get the images or URIs; or what an ordered app waits for.
     #[serde(rename = "waitsFor", skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
+    /// Set while it can't go on because of its images or URIs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<FetchFailure>,
+}
+
+/// Why an agent can't get the images or URIs of an update.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+pub struct FetchFailure {
+    /// It names the agent.
+    pub message: String,
+    /// How often that agent has tried.
+    pub attempts: u32,
 }
 
 /// A running deployment.

@@ -90,6 +90,14 @@ impl<'a> Statuses<'a> {
             let is_failing = item.delay.is_some() && has_ended;
             pending.insert(&item.app.id, if is_failing { "failing" } else { "waiting" });
         }
+        for (app, wait) in &view.fetches {
+            if wait.is_failing {
+                pending.insert(app, "failing");
+            } else if wait.secret.is_some() {
+                let state = pending.entry(app).or_insert("waiting");
+                *state = more_urgent(state, "waiting");
+            }
+        }
         pending.extend(plans().flat_map(|it| it.control.paused.keys()).map(|id| (id, "paused")));
         Self { view, now, pending }
     }

@@ -66,10 +66,13 @@ pub fn of_app(app: &Value) -> Option<Problem> {
     if let Some(count @ 1..) = app["restarts"].as_u64() {
         detail += &format!(", {count} {}", if count == 1 { "restart" } else { "restarts" });
     }
-    if let ("failed" | "failing", Some(message)) =
-        (state, app["lastTaskFailure"]["message"].as_str())
-    {
-        detail += &format!("; {message}");
+    let of_update = app["progress"]["failure"]["message"].as_str();
+    let cause = match state {
+        "failed" | "failing" => of_update.or(app["lastTaskFailure"]["message"].as_str()),
+        _ => of_update.or(app["progress"]["waitsFor"].as_str()),
+    };
+    if let Some(cause) = cause {
+        detail += &format!("; {cause}");
     }
     let state = match ["updated", "instances"].map(|it| app["progress"][it].as_u64().unwrap_or(0)) {
         [_, 0] => state.to_owned(),

@@ -337,7 +337,9 @@ impl Marathon {
         if !replaced.is_empty() && draft.undoes.is_none() && live::is_all_that_changes(&plan) {
             return self.adopt_beside_deployments(now, draft, plan, group, out);
         }
-        if !force && !replaced.iter().all(|id| self.only_renews_values(id)) {
+        if !force
+            && !replaced.iter().all(|id| self.only_renews_values(id) || self.corrects(&plan, id))
+        {
             return Err(ChangeError::Locked(replaced));
         }
         let undone = draft.undoes.as_ref().map(|(id, _)| id);

@@ -25,7 +25,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(30);
 /// The pause after a failure doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// After so many failures with a revision that runs elsewhere, the fault is taken for the agent's.
-const FAILURES_MAX: u32 = 3;
+pub(super) const FAILURES_MAX: u32 = 3;
 /// How long a failure is believed if no agent tries again.
 const FAILURE_KEPT: Duration = Duration::from_secs(120);
 
@@ -60,12 +60,14 @@ struct OnAgent {
 }
 
 /// An update that waits for its images, URIs or secrets.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FetchWait {
     /// The last failure, until that agent has succeeded.
     pub problem: Option<Arc<FetchProblem>>,
     /// Why it lacks a secret, if it does.
     pub secret: Option<String>,
+    /// The problem keeps the update from going on.
+    pub is_failing: bool,
 }
 
 /// The last failure to fetch an update's images or URIs.
@@ -75,6 +77,14 @@ pub struct FetchProblem {
     pub agent: AgentId,
     /// The agent's words.
     pub message: String,
+    /// How often that agent has tried.
+    pub attempts: u32,
+}
+
+impl fmt::Display for FetchProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "on {}: {}", self.agent, self.message)
+    }
 }
 
 impl fmt::Display for FetchWait {
@@ -83,7 +93,7 @@ impl fmt::Display for FetchWait {
             return write!(f, "old instances stay until its secrets exist: {why}");
         }
         f.write_str("old instances stay until their agents have the new image and files")?;
-        self.problem.iter().try_for_each(|it| write!(f, "; on {}: {}", it.agent, it.message))
+        self.problem.iter().try_for_each(|problem| write!(f, "; {problem}"))
     }
 }
 
@@ -151,7 +161,7 @@ impl Fetches {
         if has_failed {
             state.due = now + PAUSE_MAX.min(Duration::from_secs(1 << state.failures.min(8)));
             state.failures += 1;
-            let problem = FetchProblem { agent, message: answer.message };
+            let problem = FetchProblem { agent, message: answer.message, attempts: state.failures };
             of_app.problem = Some(Arc::new(problem));
         } else {
             // An agent that can't tell doesn't hold the update up.
@@ -170,6 +180,11 @@ impl Fetches {
         of_app.failing_until.and(of_app.problem.as_deref())
     }
 
+    /// The last failure for `target`, until that agent has succeeded.
+    pub(super) fn problem(&self, target: &RunSpec) -> Option<&FetchProblem> {
+        self.apps.get(&target.id).filter(|it| it.revision == target.revision())?.problem.as_deref()
+    }
+
     /// Forgets a failure that is too old. Otherwise returns its agent, and when it will be.
     pub(super) fn expire_failure(&mut self, now: Mono, app: &PathId) -> Option<(AgentId, Mono)> {
         let of_app = self.apps.get_mut(app)?;
@@ -179,7 +194,7 @@ impl Fetches {
 
     /// For a snapshot.
     pub(crate) fn waits(&self) -> BTreeMap<PathId, FetchWait> {
-        let wait = |it: &OfApp| FetchWait { problem: it.problem.clone(), secret: None };
+        let wait = |it: &OfApp| FetchWait { problem: it.problem.clone(), ..FetchWait::default() };
         let waiting = self.apps.iter().filter(|(_, it)| it.waiting > 0);
         waiting.map(|(app, it)| (app.clone(), wait(it))).collect()
     }

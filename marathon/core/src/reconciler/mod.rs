@@ -27,6 +27,7 @@ mod replace;
 mod revisions;
 mod room;
 mod state;
+mod stuck;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -124,9 +125,15 @@ impl Marathon {
     /// The updates that stop no instance until they have their images, URIs or secrets.
     pub(crate) fn waiting_updates(&self) -> BTreeMap<PathId, FetchWait> {
         let mut all = self.reconciler.fetches.waits();
+        for (app, wait) in &mut all {
+            wait.is_failing = self.root.apps.get(app).is_some_and(|it| self.fails_to_fetch(it));
+        }
         for target in self.reconciler.share().keys().filter_map(|app| self.root.apps.get(app)) {
             if let Some(why) = self.absent_secret(target).filter(|_| self.has_outdated(target)) {
-                all.insert(target.id.clone(), FetchWait { problem: None, secret: Some(why) });
+                all.insert(
+                    target.id.clone(),
+                    FetchWait { secret: Some(why), ..FetchWait::default() },
+                );
             }
         }
         all

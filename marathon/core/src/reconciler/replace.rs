@@ -53,7 +53,7 @@ impl Marathon {
             Ok(false) => Outcome::Underway,
             Err(mut why) => {
                 if let Some(problem) = self.reconciler.fetches.failure(target) {
-                    why = format!("{why}; on {}: {}", problem.agent, problem.message);
+                    why = format!("{why}; {problem}");
                 }
                 let census = self.census(target);
                 let counts = (census.old.counted, census.new.counted);

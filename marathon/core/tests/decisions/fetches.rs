@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use meros_marathon_core::apps::{Fetch, Rollout, RunSpec, UpgradeStrategy};
+use meros_marathon_core::apps::{Fetch, Ordered, Rollout, RunSpec, Share, UpgradeStrategy};
 use meros_marathon_core::input::{Input, MasterEvent};
-use meros_marathon_core::output::Call;
+use meros_marathon_core::output::{Call, ChangeError};
 use meros_marathon_core::reconciler::Reason;
 use meros_proto::extension::call::Message;
 use meros_proto::extension::fetched::Outcome;
@@ -150,4 +150,60 @@ fn masters_and_agents_that_cannot_fetch_ahead_hold_nothing_up() {
         assert_eq!(world.answer_fetches(Some(Outcome::Unavailable)), requests);
         assert_eq!(world.revisions("/a"), "2");
     }
+}
+
+#[test]
+fn an_update_that_cannot_fetch_is_failing_and_gives_way_only_to_a_correction() {
+    let canary = Rollout { steps: vec![Share::Count(1)], ..Rollout::default() };
+    let pausing = Rollout { max_failure_ratio: Some(0.0), ..Rollout::default() };
+    let plain = stop_first(2, 0, 0.0);
+    for (kind, base) in [
+        ("stop first", plain.clone()),
+        ("global", RunSpec { global: true, instances: 1, ..plain.clone() }),
+        ("ordered", RunSpec { ordered: Some(Ordered::default()), ..plain.clone() }),
+        ("canary", RunSpec { rollout: Some(canary), ..plain.clone() }),
+        ("paused by its failure", RunSpec { rollout: Some(pausing), ..plain }),
+    ] {
+        let spec = |revision| changed(base.clone(), revision);
+        let mut world = World::updating(&[Feature::Fetch], spec(1), spec(2));
+        let failure = |world: &mut World| {
+            let view = world.view();
+            view.progress_of(&view.root.apps[&id("/a")]).and_then(|it| it.failure)
+        };
+        world.run_for(MOMENT);
+        assert_eq!(failure(&mut world), None, "{kind}");
+        assert!(
+            matches!(world.put(spec(3)), Err(ChangeError::Locked(_))),
+            "{kind}: it may succeed"
+        );
+
+        assert!(world.answer_fetches(Some(Outcome::Failed)) > 0, "{kind}");
+        assert!(failure(&mut world).is_some_and(|it| it.message.ends_with(": 404")), "{kind}");
+        let scaled = RunSpec { instances: 0, ..spec(2) };
+        assert!(matches!(world.put(scaled), Err(ChangeError::Locked(_))), "{kind}");
+        assert!(world.take_kills().is_empty(), "{kind}");
+
+        world.put(spec(3)).expect(kind);
+        assert_eq!(failure(&mut world), None, "{kind}");
+        for _ in 0..10 {
+            world.answer_fetches(Some(Outcome::Succeeded));
+            world.run_for(MOMENT);
+        }
+        let revisions = world.revisions("/a");
+        assert_eq!(revisions, if kind == "canary" { "13" } else { "33" }, "{kind}");
+    }
+}
+
+#[test]
+fn an_update_that_one_agent_holds_up_for_good_is_failing() {
+    let spec = |revision| RunSpec { global: true, ..stop_first(1, revision, 0.0) };
+    let mut world = World::updating(&[Feature::Fetch], spec(1), spec(2));
+    world.run_for(MOMENT);
+    assert_eq!(world.answer_fetches(Some(Outcome::Succeeded)), 1);
+    for is_failing in [false, false, true] {
+        world.run_for(Duration::from_secs(10));
+        assert_eq!(world.answer_fetches(Some(Outcome::Failed)), 1);
+        assert_eq!(world.view().fetches[&id("/a")].is_failing, is_failing);
+    }
+    world.put(spec(3)).unwrap();
 }

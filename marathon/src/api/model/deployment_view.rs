@@ -86,8 +86,11 @@ fn progress<'a>(view: &View, plan: &'a Plan) -> Vec<ProgressView<'a>> {
         }
         let all = view.instances_of(app).filter(|it| it.counts()).count();
         let updated = if view.revisions_of(app).is_unfinished() { 0 } else { all };
-        let progress =
-            view.progress_of(spec).unwrap_or(Progress { updated, instances: all, waits_for: None });
+        let progress = view.progress_of(spec).unwrap_or(Progress {
+            updated,
+            instances: all,
+            ..Progress::default()
+        });
         Some(ProgressView { app, progress })
     };
     actions.filter_map(shown).collect()

@@ -17,7 +17,8 @@ pub(super) fn last_failure(cx: &Context, app: &RunSpec) -> Markup {
     let failure = cx.view.failures.get(&app.id).filter(|_| status::has_failed(&cx.view, app));
     html! {
         @if let Some(wait) = cx.view.fetches.get(&app.id) {
-            p.notice.warn { b { "The update waits: " } (wait) }
+            @if wait.is_failing { p.notice.bad { b { "The update is failing: " } (wait) } }
+            @else { p.notice.warn { b { "The update waits: " } (wait) } }
         }
         @if let Some(failure) = failure {
             p.notice.bad {

@@ -28,6 +28,9 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// An app counts as crashing when this many tasks for each instance end after its deployment.
 const FAILURES_MAX: u64 = 3;
 
+/// An update counts as failed when one agent has tried so often to get its images and files.
+const FETCH_ATTEMPTS_MAX: u64 = 3;
+
 pub(crate) const RUNNING: &str = "/v2/deployments?embed=paused&embed=progress&embed=removedVolumes";
 
 /// Whether progress is printed: not if the output is JSON.
@@ -102,10 +105,13 @@ impl Follower {
                 }
                 for state in self.look(marathon).await? {
                     // An update that fails by its own settings says so itself.
-                    if state.app["rollout"]["maxFailureRatio"].as_f64().is_none_or(|it| it >= 1.0)
-                        || state.count_earlier_up() == 0
-                    {
+                    let keeps_trying =
+                        state.app["rollout"]["maxFailureRatio"].as_f64().is_none_or(|it| it >= 1.0);
+                    if keeps_trying || state.count_earlier_up() == 0 {
                         self.check_starts(&state)?;
+                    }
+                    if keeps_trying {
+                        self.check_fetches(&state, deployment)?;
                     }
                     // Before an old instance stops, its agent pulls the new image.
                     let waits = |it: &Value| it["app"] == state.id() && it["waitsFor"].is_string();
@@ -177,6 +183,11 @@ impl Follower {
                     continue;
                 }
                 self.check_progress(state, version)?;
+                // The definition was stored before, and its deployment still runs.
+                if items(&state.app["deployments"]).len() > 0 {
+                    let running: Value = outlast(async || marathon.get(RUNNING).await).await?;
+                    items(&running).try_for_each(|it| self.check_fetches(state, it))?;
+                }
                 is_done &= state.is_as_requested();
                 for task in state.serving() {
                     is_done &= now - *first_seen.entry(task.to_owned()).or_insert(now) >= monitor;
@@ -225,6 +236,21 @@ impl Follower {
         }
         let why = escape(&self.failures[id]);
         Err(Failure::new(format!("tasks of {id} can't be started: {why}")).hint(self.way_out()))
+    }
+
+    /// Fails if `deployment` keeps the old instances of an app because agents can't get its new images or files.
+    fn check_fetches(&self, state: &AppState, deployment: &Value) -> Result<(), Failure> {
+        let id = state.id();
+        let progress = items(&deployment["progress"]).find(|it| it["app"] == id);
+        let Some(failure) = progress.map(|it| &it["failure"]) else { return Ok(()) };
+        if failure["attempts"].as_u64() < Some(FETCH_ATTEMPTS_MAX) {
+            return Ok(());
+        }
+        let why = escape(text(&failure["message"]));
+        Err(Failure::new(format!("the update of {id} is failing {why}")).hint(format!(
+            "its old instances stay while Marathon keeps trying; a corrected change replaces the \
+             update, and `meros app rollback {id}` undoes it"
+        )))
     }
 
     /// A failure with what the apps waited for last.
