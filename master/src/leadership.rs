@@ -170,6 +170,18 @@ impl Leadership {
         }
         let (inbox, stopped) = (runner.inbox(), stopping.clone());
         let changes = connections.changes.clone();
+        // A master's role depends on the store's group too, where it gets its vote last.
+        let mut store_members = api.store.node().membership();
+        let (mut active, pages) = (api.masters.active_members()?, changes.clone());
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(async move {
+            loop {
+                tokio::select! {
+                    Ok(()) = store_members.changed() => pages.notify(),
+                    Ok(()) = active.changed() => pages.notify(),
+                    else => break,
+                }
+            }
+        }));
         // The core creates the cluster, or raises its version, at its first input. Objects wait for that.
         membership.mark_changed();
         let following_membership = async move {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { after, afterEach, before, test } from "node:test";
-import { Cluster, app, confirm, follow, hasState, press, sees, until } from "./cluster.js";
+import { Cluster, app, confirm, follow, hasState, press, sees } from "./cluster.js";
 
 const cluster = new Cluster();
 const { urls } = cluster;
@@ -104,11 +104,10 @@ test("readers sign in to change something, and pages follow the leaders", async 
   const flags = ["--credentials", `${cluster.folder}/users.json`, "--authenticate-http-readwrite"];
   const first = await second.start("master", "--init", ...flags);
   const { master: token } = JSON.parse(await second.run("master", "tokens", "--json"));
-  const standby = await second.start("master", "--join", token, ...flags);
-  // It listens before it has joined.
-  await until(async () => (await second.run("masters")).includes("standby"));
   const page = await second.newPage({ httpCredentials: { username: "ops", password: "pw" } });
   await page.goto(`${first.url}/ui/masters`);
+  await sees(page, /^Live$/);
+  const standby = await second.start("master", "--join", token, ...flags);
   await sees(page, "standby");
   assert.equal(await page.locator("button").count(), 0);
   await follow(page, "Sign in");

@@ -101,6 +101,8 @@ pub(super) struct Driver<M: StateMachine> {
     peers_info: BTreeMap<MemberId, PeerInfo>,
     /// Whether the members or their properties changed since they were published.
     membership_changed: bool,
+    /// The members that this one has heard of recently, while it leads.
+    pub(super) active_members: watch::Sender<Vec<MemberId>>,
     /// The growth of the log that triggers the next snapshot.
     log_bytes_max: usize,
     compacting: bool,
@@ -132,6 +134,7 @@ impl<M: StateMachine> Driver<M> {
             next_request: 0,
             peers_info: BTreeMap::new(),
             membership_changed: true,
+            active_members: watch::Sender::default(),
             log_bytes_max: log_bytes_max::<M>(snapshot),
             compacting: false,
         }
@@ -184,6 +187,11 @@ impl<M: StateMachine> Driver<M> {
         }
         if self.group.role() == Role::Leader {
             self.promote_learners();
+            let active = self.group.members().into_iter().filter(|it| it.is_active);
+            let active = Vec::from_iter(active.map(|it| it.member.id));
+            if *self.active_members.borrow() != active {
+                self.active_members.send_replace(active);
+            }
         }
     }
 

@@ -324,6 +324,14 @@ impl<M: StateMachine> Node<M> {
         })
     }
 
+    /// The members that the leader has heard of recently, now and from now on.
+    ///
+    /// # Errors
+    /// The group's thread panicked.
+    pub(crate) fn active_members(&self) -> io::Result<watch::Receiver<Vec<MemberId>>> {
+        Ok(self.shared.lock()?.active_members.subscribe())
+    }
+
     pub(crate) fn id(&self) -> MemberId {
         self.id
     }
