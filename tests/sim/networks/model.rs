@@ -46,7 +46,7 @@ pub(super) fn check_views(world: &World) -> Result<(), String> {
             let concerns = |it: &&Member| place.is_none() || own().any(|own| meet(policy, own, it));
             for member in other.running.values().filter(concerns).cloned() {
                 let subnets = vec![prefix_of(world.subnets[&other.id])];
-                let peer = Peer { tunnel: Some(other.tunnel.clone()), subnets };
+                let peer = Peer { tunnel: Some(other.tunnel.clone()), subnets, ..Peer::default() };
                 peers.extend(place.clone().map(|id| (id, peer)));
                 members.insert(member.address.into(), Located { host: place.clone(), member });
             }

@@ -2,12 +2,13 @@
 //!
 //! Nothing records what a host was sent. A change marks the names and addresses that its recipients must hear of
 //! (`pending`), and an update has their state at the time when it is taken. So a slow host costs no more than its view.
-//! `audience` tells who the recipients are. It has no I/O, and assigns no subnets: it is told of them once they are durable.
+//! `audience` and `relays` tell who the recipients are. It has no I/O, and assigns no subnets: it is told of them once they are durable.
 
 mod admission;
 mod audience;
 mod pending;
 mod policies;
+mod relays;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use meros_proto::networks::{Condition, Member, Network, Rule, Tunnel};
 use crate::{Group, net_of};
 use audience::Audience;
 use pending::Outboxes;
+use relays::Relays;
 pub use streams::{Rejected, Stream};
 
 /// An agent's id.
@@ -42,6 +44,7 @@ pub struct Leader {
     /// Hosts that want more subnets than they have, or have some to give back.
     short: BTreeSet<HostId>,
     audience: Audience,
+    relays: Relays,
     outboxes: Outboxes,
 }
 
@@ -137,6 +140,7 @@ impl Leader {
         if (&pools, is_unencrypted) != (&self.pools, self.is_unencrypted) {
             (self.pools, self.is_unencrypted) = (pools, is_unencrypted);
             self.hosts.keys().for_each(|id| self.outboxes.mark(id, |it| it.assignment = true));
+            self.review_all_relays();
         }
     }
 
@@ -149,6 +153,7 @@ impl Leader {
             self.remove_members(&id, |address| !subnets.iter().any(|it| it.contains(&address)));
             self.outboxes.mark(&id, |it| it.assignment = true);
             self.review_shortage(&id);
+            self.review_relays(&id);
             self.mark_peer(&id);
         }
     }
@@ -172,6 +177,7 @@ impl Leader {
         self.forget_tunnel(&id);
         self.hosts.remove(&id);
         self.short.remove(&id);
+        self.review_relays(&id);
         for peer in &peers {
             self.outboxes.mark(peer, |it| _ = it.removed_hosts.insert(id.clone()));
         }
@@ -194,8 +200,18 @@ impl Leader {
 
     /// Its tunnel or its subnets have changed.
     fn mark_peer(&mut self, id: &HostId) {
-        for peer in self.audience.peers_of(id) {
-            self.outboxes.mark(peer, |it| it.touch_peer(id));
+        for peer in self.peers_of(id) {
+            self.outboxes.mark(&peer, |it| it.touch_peer(id));
         }
+    }
+
+    fn peers_of(&self, id: &HostId) -> BTreeSet<HostId> {
+        let mut peers = self.relays.peers_of(id);
+        peers.extend(self.audience.peers_of(id).cloned());
+        peers
+    }
+
+    fn is_peer(&self, id: &str, other: &str) -> bool {
+        self.relays.ports_for(id, other).is_some() || self.audience.is_peer(id, other)
     }
 }

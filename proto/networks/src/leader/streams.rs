@@ -136,6 +136,7 @@ impl Leader {
         let origin = if report.reset { Origin::Reset } else { Origin::Change };
         report.members.into_iter().for_each(|member| self.admit(id, member, origin));
         self.review_shortage(id);
+        self.review_relays(id);
         let is_away = |it: &String| self.hosts.contains_key(&**it) && !self.is_connected(it);
         if report.asks_for_rotation && !report.known_hosts.iter().any(is_away) {
             self.outboxes.mark(id, |it| it.may_rotate = true);
@@ -153,8 +154,11 @@ impl Leader {
             self.mark_peer(id);
         }
         let earlier = self.by_tunnel.insert((tunnel.address, tunnel.port), id.clone());
-        if let Some(earlier) = earlier.filter(|it| !self.is_connected(it)) {
-            self.remove_members(&earlier, |_| true);
+        if let Some(earlier) = earlier.filter(|earlier| earlier != id) {
+            if !self.is_connected(&earlier) {
+                self.remove_members(&earlier, |_| true);
+            }
+            self.review_relays(&earlier);
         }
         self.hosts.get_mut(id).expect("it has joined").tunnel = Some(tunnel);
     }
@@ -168,7 +172,7 @@ impl Leader {
 
     /// Sends a host everything, except for the hosts that this leader knows nothing of yet.
     fn mark_all(&mut self, id: &HostId, known_hosts: Vec<String>) {
-        let mut peers = BTreeSet::from_iter(self.audience.peers_of(id).cloned());
+        let mut peers = self.peers_of(id);
         let mut removed = Vec::new();
         for known in known_hosts.into_iter().map(HostId::from) {
             match self.hosts.get_mut(&known) {

@@ -1,6 +1,6 @@
 //! Refusals, and cases that the simulation doesn't reach.
 
-use meros_proto::networks::{Report, Update};
+use meros_proto::networks::{PortMapping, Report, Update};
 
 use super::*;
 
@@ -96,4 +96,60 @@ fn a_stream_needs_a_pool_and_an_address_outside_it_and_ends_with_the_next() {
     assert_eq!(leader.report(&old, Report::default()), Err(Rejected::Closed));
     leader.leave(&old);
     assert_eq!(take(&mut leader, &new).acknowledged, 1);
+}
+
+/// The first report of a host that relays, and whose member is alone in its network.
+fn relaying(host: u8, host_ports: &[u32]) -> Report {
+    let mut report = first(host, &format!("n/{host}"));
+    let port = |number: &u32| PortMapping { host_port: *number, container_port: 80, udp: false };
+    report.members[0].ports = host_ports.iter().map(port).collect();
+    report.tunnel.as_mut().unwrap().relays = true;
+    report
+}
+
+/// Each peer in the next update with its relayed ports, or as `gone`.
+fn relayed(leader: &mut Leader, stream: &Stream) -> String {
+    let peers = take(leader, stream).peers.into_iter().map(|update| {
+        assert_eq!(update.members, [], "hosts learn nothing of other networks' members");
+        let ports = update.peer.map(|peer| format!("{:?}", peer.relayed_tcp_ports));
+        format!("{}: {}", update.host, ports.as_deref().unwrap_or("gone"))
+    });
+    Vec::from_iter(peers).join(", ")
+}
+
+#[test]
+fn a_host_with_host_ports_is_a_peer_of_all_that_relay() {
+    let mut leader = leader();
+    let reports = [relaying(1, &[31_000]), relaying(2, &[]), first(3, "n/3")];
+    let streams = reports.map(|report| leader.join(report).unwrap());
+    let news = |leader: &mut Leader| streams.each_ref().map(|stream| relayed(leader, stream));
+    assert_eq!(news(&mut leader), ["", "", ""]);
+    leader.allow_relays(true);
+    assert_eq!(news(&mut leader), ["2: []", "1: [31000]", ""]);
+    for (ports, expected) in [
+        (&[31_001, 70_000][..], ["", "1: [31001]", ""]),
+        (&[], ["2: gone", "1: gone", ""]),
+        (&[31_002], ["2: []", "1: [31002]", ""]),
+    ] {
+        let report = Report { members: relaying(1, ports).members, ..Report::default() };
+        leader.report(&streams[0], report).unwrap();
+        assert_eq!(news(&mut leader), expected, "{ports:?}");
+    }
+    leader.set_pools(leader.pools().to_vec(), true);
+    assert_eq!(news(&mut leader), ["2: gone", "1: gone", ""]);
+}
+
+#[test]
+fn a_relaying_host_is_forgotten_when_it_gets_a_new_id_or_is_removed() {
+    let mut leader = leader();
+    leader.allow_relays(true);
+    let [target, old] =
+        [relaying(1, &[31_000]), relaying(2, &[])].map(|report| leader.join(report).unwrap());
+    assert_eq!(relayed(&mut leader, &target), "2: []");
+    leader.leave(&old);
+    let new = leader.join(Report { tunnel: relaying(2, &[]).tunnel, ..relaying(3, &[]) }).unwrap();
+    assert_eq!(relayed(&mut leader, &target), "2: gone, 3: []");
+    assert_eq!(relayed(&mut leader, &new), "1: [31000]");
+    leader.remove_host("1");
+    assert_eq!(relayed(&mut leader, &new), "1: gone");
 }

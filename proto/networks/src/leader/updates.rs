@@ -14,6 +14,7 @@ use crate::{Group, prefix_of};
 const UPDATE_BYTES: usize = 1 << 20;
 /// About the size of a peer without members.
 const PEER_BYTES: usize = 128;
+const PORT_BYTES: usize = 3;
 
 impl Leader {
     /// The host's next update, or `None` if it has everything. The caller sends it only if it still leads afterwards.
@@ -73,7 +74,7 @@ impl Leader {
             update.peers.push(gone(&removed));
             pending.peers.remove(&removed);
             // It was admitted again.
-            if self.audience.is_peer(id, &removed) {
+            if self.is_peer(id, &removed) {
                 pending.replace_peer(&removed);
             }
         }
@@ -82,19 +83,27 @@ impl Leader {
             && let Some((peer, stale)) = pending.peers.pop_first()
         {
             let peer = self.peer_update(id, &peer, stale);
+            let ports = |it: &Peer| it.relayed_tcp_ports.len() + it.relayed_udp_ports.len();
+            bytes += PORT_BYTES * peer.peer.as_ref().map_or(0, ports);
             bytes += PEER_BYTES + peer.members.iter().map(bytes_of).sum::<usize>();
             update.peers.push(peer);
         }
     }
 
     fn peer_update(&self, id: &HostId, peer: &HostId, stale: Stale) -> PeerUpdate {
-        let Some(host) = self.hosts.get(peer).filter(|_| self.audience.is_peer(id, peer)) else {
+        let Some(host) = self.hosts.get(peer).filter(|_| self.is_peer(id, peer)) else {
             return gone(peer);
         };
         let subnets = host.subnets.iter().copied().map(prefix_of).collect();
+        let relayed = self.relays.ports_for(id, peer).cloned().unwrap_or_default();
         let mut update = PeerUpdate {
             host: peer.to_string(),
-            peer: Some(Peer { tunnel: host.tunnel.clone(), subnets }),
+            peer: Some(Peer {
+                tunnel: host.tunnel.clone(),
+                subnets,
+                relayed_tcp_ports: relayed.tcp.into_iter().collect(),
+                relayed_udp_ports: relayed.udp.into_iter().collect(),
+            }),
             reset: matches!(stale, Stale::All),
             ..PeerUpdate::default()
         };

@@ -96,7 +96,7 @@ impl Simulated {
         let (reports, queued) = mpsc::unbounded_channel();
         let address = FIRST_TUNNEL.to_bits() + u32::try_from(number)?;
         let public_key = address.to_be_bytes().repeat(8).into();
-        let tunnel = Some(Tunnel { address, port: 51_871, public_key });
+        let tunnel = Some(Tunnel { address, port: 51_871, public_key, relays: false });
         let first = Report { sequence: 1, host, reset: true, tunnel, ..Report::default() };
         reports.send(Report { subnets_wanted: 1, ..first })?;
         let mut client = NetworksClient::new(channel).max_decoding_message_size(64 << 20);
