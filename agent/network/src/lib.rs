@@ -2,7 +2,7 @@
 //!
 //! A [`Bridge`] connects containers of one host, and the [`ClusterNetwork`] those of all hosts.
 //! `forwarding` keeps the host from becoming a router, and `firewall` lets our packets through the host's own rules.
-//! A [`Table`] is restored when another program removes it.
+//! A [`Table`] is restored when another program removes it, and so are the limits of `conntrack`.
 //! [`order`] has the priority of every chain and the meaning of every mark, also those of other crates.
 //!
 //! It knows nothing of tasks or masters, and creates no namespaces.
@@ -12,6 +12,7 @@
 mod bridge;
 mod cluster;
 
+mod conntrack;
 pub mod devices;
 mod firewall;
 mod forwarding;
@@ -24,7 +25,8 @@ mod unanswered;
 
 pub use bridge::{Access, Bridge, Endpoint, PortMapping};
 pub use cluster::{Backend, ClusterNetwork, Config, DEFAULT_TUNNEL_PORT, ServiceTable, gateway};
-pub use cluster::{Links, Survey, find_wireguard};
+pub use cluster::{IsPrivate, Links, Survey, find_wireguard};
+pub use conntrack::guard_conntrack;
 pub use firewall::Opening;
 pub use forwarding::{for_containers, guard_forwarding, release_forwarding, turn_forwarding_on};
 pub use hairpin::allow_hairpin;

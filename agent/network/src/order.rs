@@ -16,6 +16,8 @@ pub const BALANCER: i32 = -110;
 pub const HOST_PORTS: i32 = -100;
 /// Prerouting: the cluster network's filter. It knows the real destination, and its mark selects the route.
 pub const POLICY: i32 = -90;
+/// Output: sends the host's own connections to other hosts' members through the tunnel. It follows NAT.
+pub const OWN_RELAYS: i32 = -90;
 
 /// Forward and output: refuses what is still virtual after NAT.
 pub const UNSERVED: i32 = -10;
@@ -39,8 +41,16 @@ pub const PUBLIC: u32 = 0x0080;
 pub const ALLOWED: u32 = 0x1000;
 /// Packet and connection mark: it goes to a host port of another host's member, through the tunnel.
 pub const TUNNELLED: u32 = 0x0040;
+/// Connection mark: a host has relayed it through the tunnel, with its own address as the source. Both hosts set it.
+pub const RELAYED: u32 = 0x0020;
 
 /// The TTL with which members' packets leave the cluster network. Hosts begin with 64, 128 or 255.
 pub const MEMBER_TTL: u8 = 160;
 /// What it can be on arrival.
 pub const MEMBER_TTLS: &str = "129-160";
+/// The TTL that the packets of other containers get, unless theirs is at most [`TRACE_TTL`].
+pub const BRIDGED_TTL: u8 = 192;
+/// Lower TTLs stay, so that `traceroute` works.
+pub const TRACE_TTL: u8 = 32;
+/// What the TTL of those containers' packets can be on arrival.
+pub const BRIDGED_TTLS: &str = "{ 0-32, 161-192 }";

@@ -15,7 +15,7 @@ use nix::sys::socket::{
 };
 use serde_json::Value;
 use tokio::net::UdpSocket;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
@@ -56,6 +56,12 @@ impl fmt::Display for Table {
 #[derive(Debug)]
 pub struct TableGuard {
     _watching: Vec<AbortOnDropHandle<()>>,
+}
+
+impl TableGuard {
+    pub(crate) fn of(tasks: impl IntoIterator<Item = JoinHandle<()>>) -> Self {
+        Self { _watching: tasks.into_iter().map(AbortOnDropHandle::new).collect() }
+    }
 }
 
 impl Table {
@@ -132,7 +138,7 @@ impl Table {
             opening.and_then(|opening| Some(tokio::spawn(watch_firewalls(events()?, opening)))),
             events().map(|events| tokio::spawn(self.watch(events, restore))),
         ];
-        TableGuard { _watching: tasks.into_iter().flatten().map(AbortOnDropHandle::new).collect() }
+        TableGuard::of(tasks.into_iter().flatten())
     }
 
     async fn watch(self, events: UdpSocket, restore: impl Fn() + Send + Sync + 'static) {

@@ -2,7 +2,8 @@
 //!
 //! The agent [assigns](PrivatePorts::assign) a task's ports when it accepts the task, and a container runtime
 //! [enforces](PrivatePorts::enforce) that before it starts the container. A port stays private until another
-//! task gets it. The filter comes before all NAT, so it covers every runtime.
+//! task gets it. The filter comes before all NAT, so it covers every runtime. The cluster network's filter
+//! also keeps containers on bridges from the private ports of its members.
 
 use std::collections::BTreeSet;
 use std::io;

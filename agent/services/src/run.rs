@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_agent_network::{TableGuard, guard_forwarding};
+use meros_agent_network::{TableGuard, guard_conntrack, guard_forwarding};
 use meros_plugin_api::authz::Authorizer;
 use meros_proto::resources::Ranges;
 use meros_proto::services::{Filter, Update};
@@ -113,6 +113,8 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
         ];
         let balancer = applier.balancer.as_ref();
         guards.extend(balancer.and_then(|it| it.guard_rules(move || lost.notify_one())));
+        // An agent on loopback is for trying Meros out, and leaves the machine's settings alone.
+        guards.extend((!agent.address.ip().is_loopback()).then(guard_conntrack));
         applier.restore();
         applier.report();
         let has_fallback = agent.resolver.fallback().open(&flags, &agent);

@@ -11,7 +11,7 @@ use std::{fmt, fs, io};
 use ipnet::Ipv4Net;
 use meros_agent_core::Input;
 use meros_agent_network::{ClusterNetwork, Config, Links};
-use meros_agent_services::MemberNames;
+use meros_agent_services::{MemberNames, PrivatePorts};
 use meros_proto::ids::ContainerId;
 use meros_runtime::inbox::Inbox;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -90,6 +90,7 @@ impl Opened {
         directory: &Path,
         (address, publish_address): (std::net::IpAddr, Ipv4Addr),
         names: MemberNames,
+        private_ports: PrivatePorts,
     ) -> io::Result<Option<Self>> {
         if !flags.cluster_network && !directory.exists() {
             return Ok(None);
@@ -115,6 +116,7 @@ impl Opened {
                 Some(_) => Some(SHARING_AGENTS),
                 None => (!publish_address.is_unspecified()).then(|| publish_address.into()),
             },
+            is_private: Arc::new(move |port| private_ports.contains(port)),
             // Fails only while the agent stops.
             on_loss: Arc::new(move || drop(repairs.send(Order::Repair))),
         })?;

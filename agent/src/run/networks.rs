@@ -24,7 +24,8 @@ pub(super) fn open(
         let (directory, addresses) =
             (host.work_dir.join(NETWORK), (host.address.ip(), publish_address(bound)));
         let names = MemberNames::new(config.resolver.clone(), config.services.virtual_ip_range);
-        opened = Opened::open((&config.networks, shared), &directory, addresses, names)
+        let private = config.resolver.private_ports().clone();
+        opened = Opened::open((&config.networks, shared), &directory, addresses, names, private)
             .map_err(RunError::Networks)?;
         networks = opened.as_ref().map(|it| it.networks.clone());
     }

@@ -177,7 +177,10 @@ impl Watcher {
         };
         match message {
             Message::DelRule(rule) => Rule::of(&rule).is_some(),
-            Message::DelAddress(address) => gateway_in(&address).is_some(),
+            Message::DelAddress(address) => {
+                gateway_in(&address).is_some()
+                    || expected.tunnel.is_some_and(|it| it.index == address.header.index)
+            }
             Message::NewRoute(route) | Message::DelRoute(route) => {
                 Route::of(&route).is_some_and(|route| match route.table {
                     MEMBERS_TABLE | HOSTS_TABLE => true,

@@ -12,7 +12,7 @@ use ipnet::Ipv4Net;
 use netlink_packet_route::link::LinkAttribute;
 
 use super::LINKS;
-use super::routing::{MEMBERS_TABLE, secure_device, turn_on};
+use super::routing::{MEMBERS_TABLE, RouteCheck, secure_device, turn_on};
 use crate::devices;
 use crate::netlink::{MAIN_TABLE, Netlink, Route, hardware_address};
 
@@ -111,7 +111,7 @@ pub(super) fn complete(
     gateway: Ipv4Addr,
 ) -> io::Result<()> {
     let name = link_name(address);
-    secure_device(&name)?;
+    secure_device(&name, RouteCheck::Strict)?;
     turn_on(&name, "route_localnet")?;
     host.set_up(device)?;
     host.add_neighbour(device, address, hardware_address(address))?;

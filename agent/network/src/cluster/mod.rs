@@ -24,7 +24,7 @@ mod sweeper;
 mod tunnel;
 mod wireguard;
 
-pub use filter::{Backend, ServiceTable};
+pub use filter::{Backend, IsPrivate, ServiceTable};
 pub use layout::gateway;
 pub use links::Links;
 pub use network::{ClusterNetwork, Config, DEFAULT_TUNNEL_PORT};

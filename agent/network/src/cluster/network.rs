@@ -14,7 +14,9 @@ use meros_proto::networks::{self, Condition};
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
-use super::filter::{Barriers, GUARDED_CHAIN, Ruleset, ServiceTable, Skeleton};
+use super::filter::{
+    BRIDGE_VERDICT, Barriers, GUARDED_CHAIN, IsPrivate, Ruleset, ServiceTable, Skeleton,
+};
 use super::guard::{Expected, Guard};
 use super::layout::{Host, Layout, Overlaps, gateway_of};
 use super::links::Links;
@@ -22,10 +24,13 @@ use super::paths::Paths;
 use super::probes::{Fault, Probes};
 use super::sweeper::Sweeper;
 use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
-use super::wireguard::Key;
+use super::wireguard::{Key, find_wireguard};
 use super::{DEVICES, TABLE, TUNNELS, links, problems, routing};
 use crate::netlink::{Link, Netlink};
-use crate::{Opening, Table, devices, release_forwarding, run_nft, turn_forwarding_on};
+use crate::{
+    Opening, Table, conntrack, devices, for_containers, release_forwarding, run_nft,
+    turn_forwarding_on,
+};
 
 pub const DEFAULT_TUNNEL_PORT: u16 = 51871;
 /// The pause before the next attempt to open the tunnel doubles between these.
@@ -41,6 +46,8 @@ pub struct Config {
     pub port: u16,
     /// Where host ports are published. `None`: on all addresses.
     pub publish_address: Option<Ipv4Net>,
+    /// Such a port of a member is closed to containers on bridges.
+    pub is_private: IsPrivate,
     /// Asks for a call of [`ClusterNetwork::reconcile`], from another thread. It must not block.
     pub on_loss: Arc<dyn Fn() + Send + Sync>,
 }
@@ -49,6 +56,8 @@ pub struct Config {
 pub struct ClusterNetwork {
     config: Config,
     key: Key,
+    /// The host has WireGuard, and an address that others reach.
+    can_relay: bool,
     netlink: Netlink,
     links: Links,
     table: Table,
@@ -94,6 +103,7 @@ impl ClusterNetwork {
         let (state, overlaps) = (State::Unknown, Overlaps::default());
         let services = ServiceTable::new();
         Ok(Self {
+            can_relay: !config.address.is_loopback() && find_wireguard().is_some(),
             config,
             key,
             netlink,
@@ -152,6 +162,7 @@ impl ClusterNetwork {
             }
         }
         turn_forwarding_on()?;
+        conntrack::CLOSE_WAIT.raise();
 
         let uplink = self.uplink()?;
         let mtu = uplink.map_or_else(|| self.netlink.default_mtu(), |it| Ok(it.mtu))?;
@@ -207,6 +218,7 @@ impl ClusterNetwork {
             address: self.config.address.into(),
             port: self.config.port.into(),
             public_key: self.key.public().to_vec().into(),
+            relays: self.can_relay,
         }
     }
 
@@ -285,10 +297,12 @@ impl ClusterNetwork {
         layout: &Layout,
         was_installed: bool,
     ) -> io::Result<(Ruleset, Barriers)> {
-        let Config { port: tunnel_port, publish_address, .. } = self.config;
+        let Config { address, port: tunnel_port, publish_address, .. } = self.config;
         let was_intact = was_installed && self.table.is_intact();
-        let mut ruleset = Ruleset::of(view, layout);
-        let skeleton = Skeleton { layout, tunnel_port, publish_address }.script();
+        let mut ruleset = Ruleset::of(view, layout, Arc::clone(&self.config.is_private));
+        let bridge_rules = &for_containers(address.into(), BRIDGE_VERDICT);
+        let skeleton =
+            Skeleton { layout, address, bridge_rules, tunnel_port, publish_address }.script();
         let services = self.services.whole_script(layout.gateway);
         let mut barriers = Barriers::default();
         self.table

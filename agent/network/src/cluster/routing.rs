@@ -42,6 +42,15 @@ pub(super) struct Rule {
     table: u32,
 }
 
+/// How a device checks the route back to a packet's source: the values of `rp_filter`.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum RouteCheck {
+    Strict = 1,
+    /// For WireGuard, which checks sources itself. Relayed connections have a peer's own address, whose route is the
+    /// LAN. Without the filter's mark, the pools still have no route at all.
+    Loose = 2,
+}
+
 /// Adds before it deletes, so that the pools are never routed like other addresses.
 pub(super) fn set_rules(netlink: &Netlink, layout: Option<&Layout>) -> io::Result<()> {
     let wanted = layout.map(rules).unwrap_or_default();
@@ -90,12 +99,13 @@ pub(super) fn set_gateway(netlink: &Netlink, wanted: Option<Ipv4Addr>) -> io::Re
 }
 
 /// Call it before a device of ours is up. The filter is for IPv4 only.
-pub(super) fn secure_device(name: &str) -> io::Result<()> {
+pub(super) fn secure_device(name: &str, check: RouteCheck) -> io::Result<()> {
     match fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1") {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    ["rp_filter", "src_valid_mark"].into_iter().try_for_each(|setting| turn_on(name, setting))
+    fs::write(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"), (check as u8).to_string())?;
+    turn_on(name, "src_valid_mark")
 }
 
 pub(super) fn turn_on(device: &str, setting: &str) -> io::Result<()> {
@@ -106,8 +116,10 @@ fn rules(layout: &Layout) -> BTreeSet<Rule> {
     let at = |step: u32| Rule { priority: FIRST_PRIORITY + step, ..Rule::default() };
     let of_pool = |pool: &Ipv4Net| {
         let (from, to) = (*pool, *pool);
+        // Relayed connections have any source. VXLAN's own packets inherit the mark, and would loop.
+        let to_hosts_from = if layout.is_encrypted { Ipv4Net::default() } else { from };
         [
-            Rule { from, mark: TUNNELLED, table: HOSTS_TABLE, ..at(0) },
+            Rule { from: to_hosts_from, mark: TUNNELLED, table: HOSTS_TABLE, ..at(0) },
             Rule { from, mark: TUNNELLED, ..at(1) },
             Rule { to, mark: ALLOWED, table: MEMBERS_TABLE, ..at(2) },
             // Host ports on 127.0.0.1 need `route_localnet`, which must not open the host's loopback.

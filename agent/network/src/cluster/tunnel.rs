@@ -15,14 +15,16 @@ use super::TUNNELS;
 use super::layout::Layout;
 use super::ledger::Difference;
 use super::paths::{Path, Paths, Target};
-use super::routing::{HOSTS_TABLE, MEMBERS_TABLE, secure_device};
+use super::routing::{HOSTS_TABLE, MEMBERS_TABLE, RouteCheck, secure_device};
 use super::wireguard::{self, Key, WireGuard};
 use crate::devices;
-use crate::netlink::{Netlink, PUT, Route, hardware_address, neighbour_message};
+use crate::netlink::{Netlink, PUT, Route, address_message, hardware_address, neighbour_message};
 
 /// WireGuard's headers over IPv4. VXLAN needs 50, but containers keep their MTU when encryption is turned on.
 pub(super) const OVERHEAD_BYTES: u32 = 60;
 pub(super) const VXLAN_ID: u32 = 0x6d_7273;
+/// The kernel checks routes loosely only on a device that has an address. It never uses this one as a source.
+const PLACEHOLDER: Ipv4Addr = Ipv4Addr::new(127, 109, 114, 115);
 
 #[derive(Debug)]
 pub(super) struct Tunnel {
@@ -70,7 +72,11 @@ impl Tunnel {
         let open = || WireGuard::open(&name, key, endpoint.port(), paths);
         let wireguard = layout.is_encrypted.then(open).transpose()?;
         let index = netlink.index(&name)?;
-        secure_device(&name)?;
+        let check = if layout.is_encrypted { RouteCheck::Loose } else { RouteCheck::Strict };
+        secure_device(&name, check)?;
+        if layout.is_encrypted {
+            netlink.change(Message::NewAddress(address_message(index, PLACEHOLDER.into())), PUT)?;
+        }
         netlink.set_mtu(index, mtu)?;
         netlink.set_up(index)?;
         let wireguard = wireguard.map(|it| Arc::new(Mutex::new(it)));

@@ -20,6 +20,8 @@ pub(crate) const OUTSIDE: [Ipv4Addr; 3] =
     [Ipv4Addr::new(192, 0, 2, 100), Ipv4Addr::new(198, 51, 100, 7), Ipv4Addr::new(169, 254, 7, 7)];
 /// Every member, and each address of `lan`, has servers on these.
 pub(crate) const PORTS: [u16; 2] = [80, 443];
+/// The only private port of each host.
+pub(crate) const PRIVATE_PORT: u16 = 31_443;
 
 pub(crate) struct Lab {
     pub(crate) lan: Namespace,
@@ -28,6 +30,8 @@ pub(crate) struct Lab {
     pub(crate) rules: Vec<Rule>,
     pub(crate) members: BTreeMap<Ipv4Addr, Member>,
     pub(crate) unencrypted: bool,
+    /// Hosts learn all host ports of each other's members.
+    pub(crate) relays: bool,
     /// A host that hasn't joined the leader, which therefore sends nothing of it.
     pub(crate) unheard: Option<usize>,
     containers: BTreeMap<Ipv4Addr, (Namespace, [Server; 2])>,
@@ -82,6 +86,7 @@ impl Lab {
             rules,
             members,
             unencrypted: false,
+            relays: true,
             unheard: None,
             containers,
             _servers,
@@ -111,6 +116,11 @@ impl Lab {
                 self.members.iter().filter(move |it| host_of(*it.0) == host).map(|it| it.1.clone())
             };
             let tunnel = self.hosts[other].network.as_ref().map(ClusterNetwork::tunnel);
+            let relayed = |is_udp: bool| {
+                let ports = on(other).flat_map(|member| member.ports);
+                let ports = ports.filter(|port| self.relays && port.udp == is_udp);
+                Vec::from_iter(ports.map(|port| port.host_port))
+            };
             let mut update = Update {
                 assignment: Some(Assignment {
                     pools: vec![prefix_of(Ipv4Net::new_assert(at(0, 0), 16))],
@@ -123,7 +133,12 @@ impl Lab {
                 rules: self.rules.clone(),
                 peers: vec![PeerUpdate {
                     host: other.to_string(),
-                    peer: tunnel.map(|it| Peer { tunnel: Some(it), subnets: subnets(other) }),
+                    peer: tunnel.map(|it| Peer {
+                        tunnel: Some(it),
+                        subnets: subnets(other),
+                        relayed_tcp_ports: relayed(false),
+                        relayed_udp_ports: relayed(true),
+                    }),
                     reset: true,
                     members: on(other).collect(),
                     ..PeerUpdate::default()
@@ -195,6 +210,7 @@ impl Host {
             address: self.address,
             port: DEFAULT_TUNNEL_PORT,
             publish_address: None,
+            is_private: Arc::new(|port| port == PRIVATE_PORT),
             on_loss: Arc::new(move || is_lost.store(true, Ordering::SeqCst)),
         };
         self.network = Some(self.namespace.enter(|| ClusterNetwork::open(config).unwrap()));

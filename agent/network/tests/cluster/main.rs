@@ -5,8 +5,10 @@ mod namespace;
 mod traffic;
 
 mod bridge;
+mod conntrack;
 mod faults;
 mod ports;
+mod relays;
 mod services;
 mod tunnel;
 mod verdicts;

@@ -60,7 +60,7 @@ fn a_host_takes_ten_thousand_members_and_a_thousand_rules() {
     };
     let many = PeerUpdate {
         host: "many".to_owned(),
-        peer: Some(Peer { tunnel: None, subnets: vec![subnet] }),
+        peer: Some(Peer { subnets: vec![subnet], ..Peer::default() }),
         members: (0..10_000).map(member).collect(),
         ..PeerUpdate::default()
     };

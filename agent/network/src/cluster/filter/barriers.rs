@@ -7,7 +7,7 @@ use meros_networks::{View, net_of};
 
 use super::script::listed;
 use crate::cluster::{TABLE, TUNNELS};
-use crate::order::{FORWARDED, PUBLIC, TUNNELLED};
+use crate::order::{FORWARDED, PUBLIC, RELAYED, TUNNELLED};
 
 const CHAIN: &str = "barriers";
 
@@ -53,9 +53,10 @@ fn rules(view: &View) -> Vec<String> {
     if rules.is_empty() {
         return rules;
     }
-    // The hosts themselves, and ports that are published on every agent, need no member's rights.
+    // The hosts themselves, what they relay, and ports that are published on every agent, need no member's rights.
     let exempt = [
         "ct original ip saddr @gateways accept".to_owned(),
+        format!("ct mark & {RELAYED} != 0 accept"),
         format!("ct mark & {} == {PUBLIC} accept", PUBLIC | TUNNELLED),
     ];
     exempt.into_iter().chain(rules).collect()

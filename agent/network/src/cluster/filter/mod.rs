@@ -20,6 +20,7 @@ mod services;
 mod skeleton;
 
 pub(super) use barriers::Barriers;
+pub use ruleset::IsPrivate;
 pub(super) use ruleset::Ruleset;
 pub use services::{Backend, ServiceTable};
-pub(super) use skeleton::{GUARDED_CHAIN, Skeleton};
+pub(super) use skeleton::{BRIDGE_VERDICT, GUARDED_CHAIN, Skeleton};

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use meros_networks::{Change, Group, View};
 use meros_proto::networks::Peer;
@@ -15,9 +16,12 @@ use crate::cluster::layout::{Layout, gateway_of};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::links::link_name;
 
-#[derive(Debug)]
+/// Tells whether a port of this host is private. It must know a member's ports before the view has that member.
+pub type IsPrivate = Arc<dyn Fn(u16) -> bool + Send + Sync>;
+
 pub(in crate::cluster) struct Ruleset {
     layout: Layout,
+    is_private: IsPrivate,
     ledger: Ledger<Item, String>,
     members: BTreeMap<Ipv4Addr, Known>,
     by_group: BTreeMap<Group, BTreeSet<Ipv4Addr>>,
@@ -37,6 +41,8 @@ struct Known {
     class: Class,
     place: Place,
     ports: Vec<PortMapping>,
+    /// For a member of this host: the ports to which no public host port leads.
+    private: Vec<PortMapping>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,9 +52,10 @@ enum Place {
 }
 
 impl Ruleset {
-    pub(in crate::cluster) fn of(view: &View, layout: &Layout) -> Self {
+    pub(in crate::cluster) fn of(view: &View, layout: &Layout, is_private: IsPrivate) -> Self {
         let mut ruleset = Self {
             layout: layout.clone(),
+            is_private,
             ledger: Ledger::new(),
             members: BTreeMap::new(),
             by_group: BTreeMap::new(),
@@ -59,7 +66,7 @@ impl Ruleset {
             stale_flows: BTreeSet::new(),
         };
         ruleset.ledger.add([element("gateways", layout.gateway, "")]);
-        view.peers().keys().for_each(|host| ruleset.update_peer(view, host));
+        view.peers().keys().for_each(|host| ruleset.update_peer(view, host, None));
         view.members().keys().for_each(|address| ruleset.update_member(view, *address));
         ruleset
     }
@@ -72,7 +79,7 @@ impl Ruleset {
             match change {
                 Change::Member { address, .. } => self.update_member(view, *address),
                 Change::Peer { host, before } => {
-                    self.update_peer(view, host);
+                    self.update_peer(view, host, before.as_ref());
                     if let (Some(before), Some(now)) = (before, view.peers().get(host))
                         && address_of(before) != address_of(now)
                     {
@@ -103,12 +110,25 @@ impl Ruleset {
         self.members.get(&address).is_some_and(|it| it.place == Place::Here)
     }
 
-    fn update_peer(&mut self, view: &View, host: &str) {
+    fn update_peer(&mut self, view: &View, host: &str, before: Option<&Peer>) {
         self.ledger.remove(self.peers.remove(host).unwrap_or_default());
         let Some(peer) = view.peers().get(host) else { return };
         let gateway = gateway_of(&peer.subnets).filter(|it| self.layout.is_remote((*it).into()));
         let mut entries = vec![element("peers", address_of(peer), "")];
         entries.extend(gateway.map(|it| element("gateways", it, "")));
+        if self.layout.is_encrypted {
+            let address = address_of(peer);
+            for (protocol, ports) in
+                [("tcp", &peer.relayed_tcp_ports), ("udp", &peer.relayed_udp_ports)]
+            {
+                let keys = port_numbers(ports).map(|it| format!("{address} . {protocol} . {it}"));
+                entries.extend(keys.map(|key| element("relayed_ports", key, "")));
+            }
+            let known = before.map_or(&[][..], |it| &it.relayed_udp_ports[..]);
+            let new = port_numbers(&peer.relayed_udp_ports);
+            let new = new.filter(|port| !known.contains(&u32::from(*port)));
+            self.stale_flows.extend(new.map(|port| (port, Some((address, port).into()))));
+        }
         self.ledger.add(entries.clone());
         self.peers.insert(host.to_owned(), entries);
     }
@@ -180,7 +200,13 @@ impl Ruleset {
             let (host, container) = (port(it.host_port)?, port(it.container_port)?);
             Some(PortMapping { host, container, udp: it.udp })
         });
-        Some(Known { class: Class::of(&located.member), place, ports: ports.collect() })
+        let ports = Vec::from_iter(ports);
+        let (mut private, public): (Vec<PortMapping>, _) =
+            ports.iter().partition(|it| place == Place::Here && (self.is_private)(it.host));
+        private.retain(|port| {
+            !public.iter().any(|it| (it.container, it.udp) == (port.container, port.udp))
+        });
+        Some(Known { class: Class::of(&located.member), place, ports, private })
     }
 
     fn entries(&self, address: Ipv4Addr, member: &Known) -> Vec<Entry> {
@@ -198,11 +224,9 @@ impl Ruleset {
                 let target = format!("{address} . {container}");
                 entries.push(element("ports", format!("{protocol} . {host}"), target));
                 entries.push(element("own_ports", format!("{protocol} . {host}"), ""));
-                entries.push(element(
-                    "published",
-                    format!("{address} . {protocol} . {container}"),
-                    "",
-                ));
+                let key = format!("{address} . {protocol} . {container}");
+                entries.extend(member.private.contains(port).then(|| element("private", &key, "")));
+                entries.push(element("published", key, ""));
             }
         }
         entries
@@ -306,6 +330,10 @@ fn take_last_use<K: Ord, V>(counted: &mut BTreeMap<K, (V, usize)>, key: &K) -> O
 
 fn address_of(peer: &Peer) -> Ipv4Addr {
     peer.tunnel.as_ref().map_or(0, |it| it.address).into()
+}
+
+fn port_numbers(ports: &[u32]) -> impl Iterator<Item = u16> {
+    ports.iter().filter_map(|port| u16::try_from(*port).ok())
 }
 
 fn host_port(host: Ipv4Addr, port: &PortMapping) -> String {

@@ -4,6 +4,14 @@
 //! reach that member, the connection takes the tunnel and keeps its source, so both hosts judge it. Everything else
 //! that members send out is masqueraded, and gets a TTL that no operating system uses. By that the other host
 //! refuses it, without having to know this host. Source ports wouldn't do: clients behind NAT use all of them.
+//!
+//! Containers on bridges get another such TTL, by which members' private ports refuse them on any host.
+//!
+//! All other connections to the host port of another host's member are *relayed*: those of the host's own programs,
+//! of published ports and of bridges. They take the tunnel with the addresses and the TTL that they would have on the
+//! LAN, so the other host judges them alike, and no client needs to know of the tunnel.
+
+use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
@@ -14,16 +22,22 @@ use crate::cluster::probes::TRIED_SET;
 use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
 use crate::order::{
-    ALLOWED, BALANCED, FORWARDED, HOST_PORTS, LEAVING, MEMBER_SOURCES, MEMBER_TTL, MEMBER_TTLS,
-    OWN_MARK, POLICY, PUBLIC, SOURCE_CHECK, TUNNELLED,
+    ALLOWED, BALANCED, BRIDGED_TTL, BRIDGED_TTLS, FORWARDED, HOST_PORTS, LEAVING, MEMBER_SOURCES,
+    MEMBER_TTL, MEMBER_TTLS, OWN_MARK, OWN_RELAYS, POLICY, PUBLIC, RELAYED, SOURCE_CHECK,
+    TRACE_TTL, TUNNELLED,
 };
 
 pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
 /// Each chain on a hook costs every packet time, so services add their rules to this one.
 pub(super) const FORWARD_CHAIN: &str = "forwarded";
+pub(in crate::cluster) const BRIDGE_VERDICT: &str = "jump from_bridge";
 
 pub(in crate::cluster) struct Skeleton<'a> {
     pub(in crate::cluster) layout: &'a Layout,
+    /// Where other hosts reach this one.
+    pub(in crate::cluster) address: Ipv4Addr,
+    /// Rules with the [`BRIDGE_VERDICT`] for the packets of containers that aren't members.
+    pub(in crate::cluster) bridge_rules: &'a str,
     pub(in crate::cluster) tunnel_port: u16,
     pub(in crate::cluster) publish_address: Option<Ipv4Net>,
 }
@@ -31,7 +45,13 @@ pub(in crate::cluster) struct Skeleton<'a> {
 impl Skeleton<'_> {
     /// Replaces the table by one without members.
     pub(in crate::cluster) fn script(&self) -> String {
-        let chains = [self.source_check(), self.judgement(), self.translation(), self.passage()];
+        let chains = [
+            self.source_check(),
+            self.relaying(),
+            self.judgement(),
+            self.translation(),
+            self.passage(),
+        ];
         format!(
             "add table {TABLE}
             delete table {TABLE}
@@ -41,6 +61,8 @@ impl Skeleton<'_> {
                 set peers {{ type ipv4_addr; }}
                 set {TRIED_SET} {{ type ipv4_addr; flags dynamic, timeout; timeout 3s; size 8192; }}
                 set published {{ type ipv4_addr . inet_proto . inet_service; }}
+                set private {{ type ipv4_addr . inet_proto . inet_service; }}
+                set relayed_ports {{ type ipv4_addr . inet_proto . inet_service; }}
                 set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
                 map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
                 set own_ports {{ type inet_proto . inet_service; }}
@@ -87,6 +109,44 @@ impl Skeleton<'_> {
         )
     }
 
+    /// Only new connections are relayed, since NAT has tied the others to their device.
+    ///
+    /// A peer may still relay to the port of a member that has ended. That is treated as if it came over the LAN,
+    /// so the client is refused at once.
+    fn relaying(&self) -> String {
+        let (pools, address) = (listed(&self.layout.pools), self.address);
+        let from_peer = match self.layout.is_encrypted {
+            true => format!(
+                "ct original ip daddr != {address} drop
+                ip daddr != {pools} accept
+                ct mark set ct mark | {RELAYED}"
+            ),
+            false => "drop".to_owned(),
+        };
+        format!(
+            "chain relay_new {{
+                ct status confirmed return
+                ip daddr . meta l4proto . th dport @relayed_ports ct mark set ct mark | {RELAYED}
+            }}
+            chain relay {{
+                jump relay_new
+                ct mark & {RELAYED} != 0 meta mark set meta mark | {TUNNELLED}
+            }}
+            chain relay_own {{
+                type route hook output priority {OWN_RELAYS}
+                ct direction original ip daddr @peers jump relay
+            }}
+            chain from_bridge {{
+                ct direction original meta l4proto {{ tcp, udp }} ip daddr != 224.0.0.0/4 \
+                    ip ttl > {TRACE_TTL} ip ttl set {BRIDGED_TTL}
+                jump relay
+            }}
+            chain from_peer {{
+                {from_peer}
+            }}\n"
+        )
+    }
+
     /// The chain of a member's class ends with a verdict. It jumps to `to_others` or `from_others` for what
     /// no group allows, which return only for an address outside the pools.
     fn judgement(&self) -> String {
@@ -99,12 +159,14 @@ impl Skeleton<'_> {
         let remote_ports = for_protocols(&format!("{DESTINATION} @remote_ports drop"));
         let published =
             for_protocols(&format!("{DESTINATION} @published ct status dnat goto allow"));
+        let private = for_protocols(&format!("{DESTINATION} @private drop"));
+        let (bridge_rules, not_relayed) = (self.bridge_rules, !RELAYED);
         format!(
             "chain allow {{ meta mark set meta mark | {ALLOWED} accept; }}
             chain by_tunnel {{
                 ct status confirmed ct mark & {TUNNELLED} == 0 return
                 iifname != \"{DEVICES}*\" drop
-                ct mark set ct mark | {TUNNELLED} meta mark set meta mark | {TUNNELLED} goto allow
+                ct mark set ct mark & {not_relayed} | {TUNNELLED} meta mark set meta mark | {TUNNELLED} goto allow
             }}
             chain way_out {{
                 ct direction original meta l4proto {{ tcp, udp }} ip ttl set {MEMBER_TTL}
@@ -116,11 +178,15 @@ impl Skeleton<'_> {
                 ct mark & {TUNNELLED} != 0 drop
                 ct reply ip saddr {pools} ct reply ip saddr != {gateway} drop
             }}
+            chain not_private {{
+                {private}
+            }}
             chain from_others {{
                 ct original ip saddr @gateways goto allow
                 ct original ip saddr {pools} drop
                 ct direction reply fib daddr type local goto allow
                 ct direction original ip ttl {MEMBER_TTLS} ct mark & {PUBLIC} == 0 drop
+                ct direction original ip ttl {BRIDGED_TTLS} ct mark & {PUBLIC} == 0 jump not_private
                 ct mark & {BALANCED} != 0 ct status dnat goto allow
                 {published}
             }}
@@ -129,6 +195,7 @@ impl Skeleton<'_> {
                 ct reply ip saddr {gateway} ct original ip saddr @gateways goto allow
                 ct original ip saddr {pools} drop
                 ct reply ip saddr {subnets} drop
+                ct direction reply ct mark & {RELAYED} != 0 goto allow
                 jump from_others
                 drop
             }}
@@ -139,17 +206,20 @@ impl Skeleton<'_> {
             }}
             chain judge_link {{
                 ct state related iifname . ct original ip saddr != @links iifname . ct reply ip saddr != @links drop
+                jump relay
                 goto judge
             }}
             chain judge_tunnel {{
+                ct direction original ip saddr != {pools} jump from_peer
                 ct direction original ip daddr != {subnets} drop
-                ct direction original ip saddr != {pools} drop
                 goto judge
             }}
             chain {GUARDED_CHAIN} {{
                 type filter hook prerouting priority {POLICY}
                 iifname \"{LINKS}*\" goto judge_link
                 iifname \"{TUNNELS}*\" goto judge_tunnel
+                {bridge_rules}
+                ct mark & {BALANCED} != 0 jump relay
                 ip daddr {pools} iifname != \"lo\" goto judge
             }}\n"
         )
@@ -157,7 +227,8 @@ impl Skeleton<'_> {
 
     /// A source is kept unless the answer would then take another way. Translating it to itself ends the NAT.
     ///
-    /// `own_ports` has the keys of `ports`, because Linux 6.1 can't use a map as a set.
+    /// `own_ports` has the keys of `ports`, because Linux 6.1 can't use a map as a set. Behind NAT, the address that
+    /// peers ask for through the tunnel isn't a local one.
     fn translation(&self) -> String {
         let (pools, gateway) = (listed(&self.layout.pools), self.layout.gateway);
         let local = match self.publish_address {
@@ -165,11 +236,13 @@ impl Skeleton<'_> {
             Some(address) => format!("ip daddr {address}"),
         };
         let untracked = self.untracked();
-        let forward = format!("{local} dnat ip to meta l4proto . th dport map @ports");
+        let (address, translate) = (self.address, "dnat ip to meta l4proto . th dport map @ports");
+        let forward = format!("{local} {translate}");
         format!(
             "chain incoming {{
                 type nat hook prerouting priority {HOST_PORTS}
                 ip daddr != 127.0.0.0/8 {forward}
+                iifname \"{TUNNELS}*\" ip daddr {address} {translate}
             }}
             chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
             chain sent {{
@@ -179,6 +252,7 @@ impl Skeleton<'_> {
             }}
             chain inward {{
                 oifname . ip saddr @links snat to {gateway}
+                oifname \"{TUNNELS}*\" ct mark & {RELAYED} != 0 snat to {address}
                 ip saddr 127.0.0.0/8 snat to {gateway}
                 oifname \"{TUNNELS}*\" ip saddr != {pools} snat to {gateway}
                 oifname \"{TUNNELS}*\" ct mark & {} == {PUBLIC} snat to {gateway}
@@ -194,7 +268,8 @@ impl Skeleton<'_> {
     }
 
     /// Masquerading would give a container's own VXLAN packets the address of a peer. The last chain
-    /// keeps the network's packets off the LAN if the routing rules are lost.
+    /// keeps the network's packets off the LAN if the routing rules are lost. A published port is public, so its
+    /// clients must not look like containers on a bridge.
     fn passage(&self) -> String {
         let pools = listed(&self.layout.pools);
         let forged = self.for_vxlan("drop");
@@ -204,14 +279,17 @@ impl Skeleton<'_> {
                 type filter hook forward priority {FORWARDED}
                 tcp flags & syn == syn meta mark & {ALLOWED} != 0 {clamp}
                 {forged}
+                ct mark & {PUBLIC} != 0 ct direction original ip ttl {BRIDGED_TTLS} ip ttl set 64
                 oifname \"{TUNNELS}*\" add @{TRIED_SET} {{ rt ip nexthop }}
             }}
             chain leaving {{
                 type filter hook postrouting priority {LEAVING}
+                ct mark & {RELAYED} != 0 oifname \"{TUNNELS}*\" add @{TRIED_SET} {{ rt ip nexthop }}
                 oifname \"{DEVICES}*\" accept
                 oifname \"lo\" accept
                 ip daddr {pools} drop
                 ip saddr {pools} ct direction original drop
+                ct mark & {RELAYED} != 0 ct direction original drop
             }}\n"
         )
     }

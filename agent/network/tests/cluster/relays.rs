@@ -1,0 +1,151 @@
+//! Connections of hosts, published ports and bridges to the host ports of members.
+
+use std::io::{BufRead, BufReader, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, TcpStream};
+use std::process::{Command, Stdio};
+
+use meros_agent_network::order::{BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC};
+use meros_agent_network::{Access, Bridge};
+use meros_proto::networks::PortMapping;
+
+use crate::lab::{Lab, OUTSIDE, PRIVATE_PORT, at};
+use crate::namespace::{Namespace, PATIENCE};
+use crate::traffic::{Client, check};
+
+const PUBLIC_PORT: u16 = 31_080;
+/// Both lead to the private port. The first is published on the hosts, and the second is that of a virtual address.
+const PUBLISHED: u16 = 8_000;
+const VIRTUAL: (Ipv4Addr, u16) = (Ipv4Addr::new(240, 0, 0, 1), 8_001);
+
+/// The second host has a member with a public and a private port, and each host has a load balancer.
+fn with_server(relays: bool) -> Option<Lab> {
+    let mut lab = Lab::new()?;
+    let mappings = [(PUBLIC_PORT, 80), (PRIVATE_PORT, 443)].map(|(host, container_port)| {
+        [false, true].map(|udp| PortMapping { host_port: host.into(), container_port, udp })
+    });
+    lab.relays = relays;
+    lab.add(at(1, 2), "red").ports = mappings.concat();
+    lab.add(at(0, 2), "red");
+    lab.add(at(0, 3), "blue");
+    lab.publish();
+    let backends =
+        [format!("{}:{PRIVATE_PORT}", lab.hosts[1].address), format!("{}:443", at(1, 2))];
+    for (host, backend) in lab.hosts.iter().zip(backends) {
+        let rule = |port: u16, mark: u32| {
+            format!(
+                "meta l4proto {{ tcp, udp }} th dport {port} ct mark set {mark} dnat to {backend}"
+            )
+        };
+        let rules = [rule(PUBLISHED, BALANCED | PUBLIC), rule(VIRTUAL.1, BALANCED)].join("; ");
+        host.namespace.shell(&format!(
+            "nft 'table ip balancer {{
+                chain incoming {{ type nat hook prerouting priority {BALANCER}; {rules}; }}
+                chain sent {{ type nat hook output priority {BALANCER}; {rules}; }}
+                chain outgoing {{ type nat hook postrouting priority {BALANCER_SOURCES}; ct mark != 0 masquerade; }}
+                chain forwarded {{ type filter hook forward priority 0; ct mark & {PUBLIC} != 0 ip ttl {MEMBER_TTLS} ip ttl set 64; }}
+            }}'"
+        ));
+    }
+    Some(lab)
+}
+
+/// Containers on a new bridge of this host.
+fn bridged<const COUNT: usize>(lab: &Lab, host: usize) -> [Namespace; COUNT] {
+    let access = Access { publish_address: Ipv4Addr::UNSPECIFIED, is_routed: false };
+    let mut bridge = Bridge::new("agent", "blue", None, access);
+    std::array::from_fn(|_| {
+        let container = Namespace::new().unwrap();
+        let connect = || bridge.allocate(None).unwrap().connect(container.fd()).unwrap();
+        lab.hosts[host].namespace.enter(connect);
+        container
+    })
+}
+
+fn clients(paths: &[(&Namespace, (Ipv4Addr, u16))]) -> Vec<Client> {
+    let both = paths.iter().enumerate().flat_map(|(index, (from, to))| {
+        [false, true].map(|is_udp| {
+            let mut client = Client::new(from, *to, is_udp);
+            client.name += &format!(" on path {index}");
+            client
+        })
+    });
+    both.collect()
+}
+
+#[test]
+fn every_path_to_a_host_port_of_a_member_takes_the_tunnel_and_keeps_its_source() {
+    let Some(lab) = with_server(true) else { return };
+    let (near, far, [container]) = (&lab.hosts[0], &lab.hosts[1], bridged(&lab, 0));
+    // It ends with the first packet that is neither the tunnel's nor ARP.
+    let filter = "-i host1 -Z root --immediate-mode -n -c 1 ip and not udp port 51871 and not igmp";
+    let mut command = Command::new("tcpdump");
+    command.args(filter.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut capture = lab.lan.enter(|| command.spawn().unwrap());
+    let mut said = BufReader::new(capture.stderr.take().unwrap()).lines();
+    assert!(said.any(|line| line.unwrap().contains("listening on")));
+
+    let relayed = clients(&[
+        (&near.namespace, (far.address, PRIVATE_PORT)),
+        (&near.namespace, VIRTUAL),
+        (&lab.lan, (near.address, PUBLISHED)),
+        (&container, (near.address, PUBLISHED)),
+        (&container, (far.address, PUBLIC_PORT)),
+        (lab.container(at(0, 3)), (near.address, PUBLISHED)),
+    ]);
+    check(&relayed, []);
+    for client in &relayed {
+        assert_eq!(client.arrived_from(), Some(IpAddr::V4(near.address)), "{}", client.name);
+    }
+    let _last = Client::new(&lab.lan, (far.address, 9), true);
+    let first_in_clear = String::from_utf8(capture.wait_with_output().unwrap().stdout).unwrap();
+    assert!(first_in_clear.contains(&format!("> {}.9:", far.address)), "{first_in_clear}");
+}
+
+#[test]
+fn a_private_port_refuses_bridges_of_any_host_with_or_without_relays() {
+    for relays in [true, false] {
+        let Some(lab) = with_server(relays) else { return };
+        let [near, far] = &lab.hosts;
+        let (private, public) = ((far.address, PRIVATE_PORT), (far.address, PUBLIC_PORT));
+        let ([remote, with_low_ttl], [local]) = (bridged(&lab, 0), bridged(&lab, 1));
+        with_low_ttl.shell("echo 20 > /proc/sys/net/ipv4/ip_default_ttl");
+        let (friend, stranger) = (lab.container(at(0, 2)), lab.container(at(0, 3)));
+        let mut open = vec![(&near.namespace, private), (&far.namespace, private)];
+        open.extend([(friend, private), (friend, VIRTUAL)]);
+        let mut closed = vec![(stranger, private), (stranger, VIRTUAL)];
+        for container in [&remote, &with_low_ttl, &local] {
+            open.extend([(container, public), (container, (near.address, PUBLISHED))]);
+            closed.extend([(container, private), (container, VIRTUAL)]);
+        }
+        check(&clients(&open), &clients(&closed));
+    }
+}
+
+#[test]
+fn relaying_begins_without_ending_a_connection_and_fails_closed() {
+    let Some(mut lab) = with_server(false) else { return };
+    let port = (lab.hosts[1].address, PRIVATE_PORT);
+    let published = (lab.hosts[0].address, PUBLISHED);
+    let connect = |lab: &Lab| clients(&[(&lab.hosts[0].namespace, port), (&lab.lan, published)]);
+    let earlier = connect(&lab);
+    check(&earlier, []);
+    lab.relays = true;
+    lab.publish();
+    let later = connect(&lab);
+    check(earlier.iter().chain(&later), []);
+
+    lab.hosts[0].disturb("ip rule delete priority 71");
+    check(&lab.clients(at(0, 2), OUTSIDE[0], 80), &later);
+    lab.hosts[0]
+        .repair("the rule is back", |host| host.namespace.shell("ip rule").contains("28019"));
+    check(&later, []);
+
+    // The first host doesn't learn that the member has ended.
+    lab.hosts[0].network = None;
+    lab.unheard = Some(0);
+    lab.stop(at(1, 2));
+    lab.publish();
+    let refused =
+        lab.hosts[0].namespace.enter(|| TcpStream::connect_timeout(&port.into(), PATIENCE));
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionRefused);
+}
