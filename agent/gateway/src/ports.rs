@@ -1,13 +1,15 @@
 //! Keeps the public ports open while they are needed.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use meros_gateway_link::State;
 use meros_proxy::{Proxy, Scheme};
+use nix::sys::socket::SockaddrIn6;
 use tokio::net::TcpSocket;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::sleep;
@@ -19,6 +21,8 @@ use crate::Config;
 const BACKLOG: u32 = 4_096;
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
+/// The most sockets of a port. A successor has to take over those of both ports.
+const ADDRESSES_MAX: usize = 30;
 
 pub(crate) struct Ports {
     proxy: Arc<Proxy>,
@@ -31,8 +35,8 @@ pub(crate) struct Ports {
 struct Port {
     scheme: Scheme,
     address: SocketAddr,
-    /// The socket, and the task that accepts from a copy of it.
-    open: Option<(TcpListener, AbortOnDropHandle<()>)>,
+    /// Each socket, and the task that accepts from a copy of it.
+    open: Vec<(TcpListener, AbortOnDropHandle<()>)>,
 }
 
 impl Ports {
@@ -41,7 +45,7 @@ impl Ports {
         let ports = wanted
             .into_iter()
             .filter(|it| it.1.port() != 0)
-            .map(|(scheme, address)| Port { scheme, address, open: None });
+            .map(|(scheme, address)| Port { scheme, address, open: Vec::new() });
         Self {
             proxy,
             ports: Mutex::new(ports.collect()),
@@ -74,7 +78,7 @@ impl Ports {
                 state.http_address = address.to_string();
             }
             if port.scheme == Scheme::Https {
-                self.proxy.set_https_port(port.open.is_some().then_some(number));
+                self.proxy.set_https_port((!port.open.is_empty()).then_some(number));
             }
         }
         if state != previous {
@@ -119,25 +123,58 @@ impl Ports {
 
 impl Port {
     fn open(&mut self, proxy: &Arc<Proxy>, inherited: &mut Vec<TcpListener>) -> io::Result<()> {
-        if self.open.is_some() {
+        if !self.open.is_empty() {
             return Ok(());
         }
-        let socket =
-            match inherited.iter().position(|it| it.local_addr().ok() == Some(self.address)) {
-                Some(at) => inherited.swap_remove(at),
-                None => listen(self.address)?,
-            };
-        let accepting = Arc::clone(proxy).accept(socket.try_clone()?, self.scheme)?;
-        self.open = Some((socket, AbortOnDropHandle::new(tokio::spawn(accepting))));
+        let mut open = Vec::new();
+        for socket in self.bind(inherited)? {
+            let accepting = Arc::clone(proxy).accept(socket.try_clone()?, self.scheme)?;
+            open.push((socket, AbortOnDropHandle::new(tokio::spawn(accepting))));
+        }
+        self.open = open;
         Ok(())
     }
 
+    /// A listener on 127.0.0.1 alone, such as an agent's for an app, keeps a socket from binding to all addresses.
+    /// The port then gets a socket for each of the host's other addresses.
+    fn bind(&self, inherited: &mut Vec<TcpListener>) -> io::Result<Vec<TcpListener>> {
+        let mut take = |address: SocketAddr| match inherited
+            .iter()
+            .position(|it| it.local_addr().ok() == Some(address))
+        {
+            Some(at) => Ok(inherited.swap_remove(at)),
+            None => listen(address),
+        };
+        let (ip, port) = (self.address.ip(), self.address.port());
+        let in_use = match take(self.address) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && ip.is_unspecified() => error,
+            bound => return bound.map(|socket| vec![socket]),
+        };
+        let mut addresses = outward_addresses()?;
+        addresses.retain(|address| address.is_ipv4() || ip.is_ipv6());
+        if !(1..=ADDRESSES_MAX).contains(&addresses.len()) {
+            return Err(in_use);
+        }
+        addresses.into_iter().map(|address| take((address, port).into())).collect()
+    }
+
     async fn close(&mut self) {
-        if let Some((_, accepting)) = self.open.take() {
+        for (_socket, accepting) in std::mem::take(&mut self.open) {
             accepting.abort();
             let _ = accepting.await;
         }
     }
+}
+
+/// The host's addresses, without those of loopback and IPv6's link-local ones.
+fn outward_addresses() -> io::Result<BTreeSet<IpAddr>> {
+    let all = nix::ifaddrs::getifaddrs()?.filter_map(|interface| {
+        let address = interface.address?;
+        let v6 = address.as_sockaddr_in6().map(SockaddrIn6::ip);
+        let v6 = v6.filter(|it| !it.is_unicast_link_local()).map(IpAddr::V6);
+        address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip())).or(v6)
+    });
+    Ok(all.filter(|address| !address.is_loopback()).collect())
 }
 
 /// The socket doesn't block.

@@ -35,7 +35,7 @@ const VERSION: u8 = 1;
 const SERVING: u8 = b'S';
 const CONFIRMED: u8 = b'C';
 const REFUSED: u8 = b'R';
-const DESCRIPTORS_MAX: usize = 8;
+const DESCRIPTORS_MAX: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the lock may be held by a process that doesn't answer, because it is just starting or stopping.
 const LOCK_WAIT: Duration = Duration::from_secs(5);

@@ -29,6 +29,16 @@ impl OperatorClient {
         serde_json::from_slice(&self.request(Method::GET, &path, "").await.ok()?.body).ok()
     }
 
+    /// The ports that gateways have open. `None` if the master doesn't tell.
+    pub async fn gateway_ports(&self) -> Option<Vec<u16>> {
+        // No route leads to this app, so the answer has only the gateways.
+        let answer = self.request(Method::GET, "/gateways?app=/", "").await.ok()?;
+        let shown: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
+        let gateways = shown["gateways"].as_array()?.iter();
+        let addresses = gateways.flat_map(|it| [&it["http_address"], &it["https_address"]]);
+        Some(addresses.filter_map(|it| it.as_str()?.rsplit_once(':')?.1.parse().ok()).collect())
+    }
+
     /// The usable agents, including those that have yet to reconnect after a failover.
     ///
     /// # Errors

@@ -28,7 +28,7 @@ use super::model::app_view::AppView;
 use super::model::deployment_view::{DeploymentResult, Identified};
 use super::model::event_view;
 use super::normalise::AppDefaults;
-use super::{admission, early_access, grants, ids, limits, normalise};
+use super::{admission, early_access, gateway_ports, grants, ids, limits, normalise};
 
 /// Names the deployment that a request started.
 pub(crate) const DEPLOYMENT_ID: http::HeaderName =
@@ -302,6 +302,7 @@ pub(super) async fn from_snapshot_with(
             check_reach(api, request, &view, &change)?;
         }
         grants::check(api, &view, &change).await?;
+        Box::pin(gateway_ports::check(api, &view, &change)).await?;
         drop(view);
         match api.change(&request.caller, force, change).await? {
             Ok(done) => return Ok(done),

@@ -17,6 +17,7 @@ mod autoscaling;
 mod changes;
 mod deployments;
 mod events;
+mod gateway_ports;
 mod grants;
 mod groups;
 mod info;

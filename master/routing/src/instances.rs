@@ -35,7 +35,7 @@ pub(crate) struct Task {
 pub(crate) struct Instances {
     pub(crate) all: BTreeMap<String, Task>,
     by_app: BTreeMap<AppKey, BTreeSet<String>>,
-    /// The TCP ports that agents open for tasks.
+    /// The TCP ports that agents open for tasks on all their addresses.
     pub(crate) published: Counts<u32>,
 }
 
@@ -44,7 +44,7 @@ impl Task {
     pub(crate) fn of(entry: &Arc<Entry>, namespaces: &Table) -> Option<Self> {
         let task = Some(entry.endpoint()).filter(|it| it.kind() == Kind::Task)?;
         let ports = task.ports.iter().filter(|it| is_tcp(it));
-        let published = ports.flat_map(|it| it.published_ports.iter().chain(&it.loopback_ports));
+        let published = ports.flat_map(|it| &it.published_ports);
         let published = published.copied().collect();
         let app = AppKey {
             namespace: namespaces.namespace_of_role(&task.role).to_owned(),

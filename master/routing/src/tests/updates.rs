@@ -133,6 +133,7 @@ fn a_new_leader_sends_nothing_until_it_has_read_everything_and_then_only_changes
     put(&mut routing, numbered(1_000));
     let mut publisher = task(1);
     publisher.ports[0].published_ports = vec![443, 8_000];
+    publisher.ports[0].loopback_ports = vec![80];
     routing.apply_endpoints(Endpoints {
         reset: true,
         entries: entries(publisher),
