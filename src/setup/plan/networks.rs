@@ -87,5 +87,12 @@ pub(in crate::setup) fn add(
              --agent-flag cluster-network"
         )),
     }
+    if all.contains_key(&Role::Gateway) && agent.is_none() {
+        warnings.push(
+            "this host has no agent, and so no tunnel: its gateway sends requests to apps unencrypted. On a \
+             network that others can read, use --no-gateway, or keep the agent and run `meros agent deactivate`"
+                .to_owned(),
+        );
+    }
     Ok(warnings)
 }
