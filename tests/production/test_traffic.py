@@ -1,0 +1,145 @@
+"""The paths to a member on three hosts of `meros init`: what a capture between the hosts shows, and who gets in.
+
+The first host has the gateway and Marathon, and no member. The last has a Docker daemon if `dockerd` is installed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Callable
+
+from cluster import MEROS, SETUP, join_tokens, kill, wait_for, wait_until_ready
+from hosts import Host, shell
+from test_setup import Hosts, eventually, meros, tasks
+
+IMAGES = os.environ["MEROS_TEST_IMAGES"]
+SECRET = "TOPSECRET"
+CURL = "curl --noproxy '*' --silent --fail --max-time 20"
+CLOSE_WAIT = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait"
+# Clients outside the cluster are at this address, and their own requests are in clear.
+BETWEEN_HOSTS = "ip and not host 10.0.0.100 and not portrange 5050-5059"
+
+
+def app(name: str, host: Host, **keys: object) -> dict:
+    """It answers every request for /SECRET with that word."""
+    return {
+        "id": name,
+        "cpus": 0.1,
+        "mem": 64,
+        "cmd": f"echo {SECRET} >/tmp/{SECRET}; exec httpd -f -h /tmp",
+        "taskKillGracePeriodSeconds": 0,
+        "constraints": [["hostname", "IS", host.address]],
+        "container": {"type": "DOCKER", "docker": {"image": "busybox"}},
+        "networks": [{"mode": "container/bridge"}],
+        **keys,
+    }
+
+
+def member(name: str, host: Host, labels: dict[str, str], **keys: object) -> dict:
+    """Marathon checks its health and readiness, at its host port."""
+    definition = app(name, host, networks=[{"mode": "container", "name": "default"}], **keys)
+    definition["container"]["portMappings"] = [{"containerPort": 80, "hostPort": 0, "name": "http", "labels": labels}]
+    check = {"path": f"/{SECRET}", "intervalSeconds": 2, "timeoutSeconds": 1}
+    definition["healthChecks"] = [{"protocol": "HTTP", "delaySeconds": 0, "maxConsecutiveFailures": 0, **check}]
+    definition["readinessChecks"] = [{"portName": "http", **check}]
+    return definition
+
+
+class Traffic(Hosts):
+    def test_members_are_reached_through_the_tunnel_and_only_by_those_who_may(self) -> None:
+        with self.logs_on_failure():
+            self.set_up_cluster()
+            self.assertNotIn(SECRET, self.capture(self.deploy_and_request))
+            self.assert_private_ports_are_closed()
+            self.assert_gateway_keeps_its_port()
+            self.assertEqual(self.two.run(f"cat {CLOSE_WAIT}"), "3600\n")
+            self.assertNotIn(SECRET, self.capture(self.request_without_master))
+
+    def set_up_cluster(self) -> None:
+        if shutil.which("dockerd"):
+            self.three.start("daemon", "dockerd --data-root /var/lib/meros/.host/docker")
+            eventually(self.three, f"docker load --input {IMAGES}/busybox.tar")
+        options = f"--foreground --agent-flag docker-registry={IMAGES}"
+        self.one.start(SETUP, f"{MEROS} init {options}")
+        token, _ = join_tokens(wait_until_ready(self.one))
+        for host in (self.two, self.three):
+            host.start(SETUP, f"{MEROS} join {token} {options}")
+        for host in (self.two, self.three):
+            wait_until_ready(host)
+        meros(self.one, "namespace create tenant --allow cached-images")
+
+    def capture(self, act: Callable[[], None]) -> str:
+        """The packets between hosts. A last request in clear shows that the capture works and is complete."""
+        path = self.lan.folder / "capture"
+        line = f"tcpdump -Z root -l -n -A --immediate-mode -i lan {BETWEEN_HOSTS}"
+        with path.open("w") as file, subprocess.Popen(line.split(), stdout=file, stderr=subprocess.STDOUT) as tcpdump:
+            try:
+                wait_for("the capture", lambda: "listening on" in path.read_text())
+                act()
+                self.two.run(f"echo LAST >/dev/udp/{self.one.address}/9")
+                wait_for("the last packet", lambda: "LAST" in path.read_text())
+            finally:
+                tcpdump.terminate()
+        return path.read_text()
+
+    def deploy(self, *definitions: dict) -> None:
+        path = self.lan.folder / "apps.json"
+        path.write_text(json.dumps(definitions))
+        meros(self.one, f"app deploy {path}")
+
+    def deploy_and_request(self) -> None:
+        two, three, private = self.two, self.three, {"MEROS_PRIVATE": "true"}
+        self.deploy(
+            member("/two", two, {**private, "VIP_0": "/two:80"}, routes=[{"domains": ["two.test"]}]),
+            member("/three", three, {**private, "VIP_0": "/three:80"}, routes=[{"domains": ["three.test"]}]),
+            member("/public", two, {"MEROS_PUBLISH": "8088", "MEROS_PUBLISH_LOCAL": "8089"}),
+            app("/tenant/two", two, role="tenant"),
+            app("/tenant/three", three, role="tenant"),
+        )
+        self.request()
+        for url in ("three", "three.marathon.l4lb.thisdcos.directory"):
+            eventually(self.one, f"{MEROS} exec /two -- wget -qO- http://{url}/{SECRET}")
+
+    def request(self) -> None:
+        for domain in ("two.test", "three.test"):
+            self.assertIn(SECRET, shell(f"{CURL} -H 'Host: {domain}' http://{self.one.address}/{SECRET}"))
+        for host in (self.one, self.three):
+            self.assertIn(SECRET, shell(f"{CURL} http://{host.address}:8088/{SECRET}"))
+            self.assertIn(SECRET, host.run(f"{CURL} http://127.0.0.1:8089/{SECRET}"))
+
+    def request_without_master(self) -> None:
+        self.one.run(f"kill -STOP $(cat /run/{SETUP}.pid)")
+        kill(self.one, "master")
+        self.request()
+
+    def host_port(self, name: str) -> str:
+        task = json.loads(meros(self.one, f"app show {name} --json"))["tasks"][0]
+        return f"{task['host']}:{task['ports'][0]}"
+
+    def assert_private_ports_are_closed(self) -> None:
+        private = [self.host_port("/two"), self.host_port("/three")]
+        public = [self.host_port("/public"), f"{self.one.address}:8088"]
+        # All at once, since those that are refused wait.
+        fetch = f"timeout 5 wget -qO /dev/null http://$it/{SECRET} && echo $it"
+        script = f"for it in {' '.join(private + public)}; do {fetch} & done; wait"
+        for client, expected in (("/tenant/two", public), ("/tenant/three", public), ("/public", private + public)):
+            self.assertCountEqual(meros(self.one, f"exec {client} -- sh -c '{script}'").split(), expected, client)
+
+    def assert_gateway_keeps_its_port(self) -> None:
+        one, site = self.one, f"{CURL} -H 'Host: two.test' http://{self.one.address}/{SECRET}"
+        with self.assertRaisesRegex(AssertionError, "can't publish port 443: gateways serve three.test, two.test on it"):
+            self.deploy(member("/tool", self.two, {"MEROS_PUBLISH": "443"}))
+        self.deploy(member("/tool", self.two, {"MEROS_PUBLISH_LOCAL": "80"}))
+        self.assertEqual(len(tasks(one, "/tool")), 1)
+        eventually(self.three, f"{CURL} http://127.0.0.1/{SECRET}")
+        self.assertIn(SECRET, shell(site))
+
+        # While the gateway is down, the agent takes the port on 127.0.0.1.
+        one.run(f"kill -STOP $(cat /run/{SETUP}.pid)")
+        kill(one, "gateway")
+        eventually(one, f"{CURL} http://127.0.0.1/{SECRET}")
+        one.run(f"kill -CONT $(cat /run/{SETUP}.pid)")
+        eventually(one, site)
