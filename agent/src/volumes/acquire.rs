@@ -1,4 +1,4 @@
-//! Gets a container its volumes: claim, create, mount.
+//! Gets a container its volumes: claim, create, mount, admit as a writer.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::drivers::{Creation, Scope};
 use super::folder::{Mount, Name, Record};
 use super::state::{Opened, Slot, Volumes};
+use super::writers::writer_of;
 use crate::containerizer::{LaunchSpec, lock};
 
 /// One of a container's volumes.
@@ -53,14 +54,20 @@ impl Volumes {
             let opened = stop.run_until_cancelled(opening).await.ok_or("it was killed")?;
             let opened = opened.unwrap_or_else(|panic| Err(panic.to_string()));
             let opened = opened.map_err(|why| format!("volume '{}': {why}", name.1))?;
-            mounts.push(Mount {
+            let read_only = volume.mode() == v1::volume::Mode::Ro;
+            let mount = Mount {
                 volume: name,
                 source: opened.path,
                 container_path: volume.container_path().to_owned(),
-                read_only: volume.mode() == v1::volume::Mode::Ro,
+                read_only,
                 is_host_path: opened.is_host_path,
                 seed: opened.is_new.then_some(copies),
-            });
+                writer: (!read_only).then(|| writer_of(spec, volume.container_path())),
+            };
+            let admitted = stop.run_until_cancelled(self.admit_writer(&spec.container, &mount));
+            let admitted = admitted.await.ok_or("it was killed")?;
+            admitted.map_err(|why| format!("volume '{}': {why}", mount.volume.1))?;
+            mounts.push(mount);
         }
         lock(&self.uses).served.insert(spec.container.clone());
         let container = spec.container.clone();

@@ -64,6 +64,9 @@ pub struct Mount {
     pub(crate) is_host_path: bool,
     /// `source` may have yet to appear. Then: whether it gets the image's files.
     pub(crate) seed: Option<bool>,
+    /// Absent if it is read-only, and in the records of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) writer: Option<meros_volumes::Writer>,
 }
 
 impl Mount {

@@ -12,6 +12,7 @@ mod acquire;
 mod adoption;
 mod archives;
 pub(crate) mod backups;
+mod databases;
 mod drivers;
 mod folder;
 mod leader;
@@ -19,6 +20,7 @@ mod moves;
 mod own_use;
 mod state;
 mod upkeep;
+mod writers;
 
 pub(crate) use acquire::granted_namespace;
 pub(crate) use archives::Way;

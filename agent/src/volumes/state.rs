@@ -23,6 +23,7 @@ pub(crate) struct Volumes {
     pub(super) key: SetOnce<Vec<u8>>,
     pub(super) making_key: tokio::sync::Mutex<()>,
     pub(super) uses: Mutex<Uses>,
+    pub(super) writers: super::writers::Writers,
     /// A volume has lost its last container.
     pub(super) unused: Notify,
     slots: Mutex<HashMap<Name, Arc<tokio::sync::Mutex<Slot>>>>,
@@ -87,6 +88,7 @@ impl Volumes {
             uses.add(container, mounts.iter().map(|it| it.volume.clone()).collect());
             uses.served.insert(container.clone());
         }
+        let writers = super::writers::Writers::recover(&containers);
         uses.recovered = containers;
         for record in folder.records() {
             if record.spec.is_directory() {
@@ -104,6 +106,7 @@ impl Volumes {
             drivers,
             leader: Leader::default(),
             uses: Mutex::new(uses),
+            writers,
             unused: Notify::new(),
             slots: Mutex::new(slots),
         }))
@@ -130,6 +133,7 @@ impl Volumes {
         if !lock(&self.uses).by_container.contains_key(container) {
             return Ok(());
         }
+        self.writers.release(container);
         let id = container.clone();
         self.folder.run(move |it| it.remove_container(&id)).await.map_err(io::Error::other)?;
         lock(&self.uses).remove(container);

@@ -45,6 +45,7 @@ impl Volumes {
         tokio::join!(
             self.leader.follow(way, agent),
             self.start_jobs(),
+            self.report_writers(),
             self.follow_moves(&core),
             self.evict_unclaimed(&core),
             sending

@@ -26,5 +26,5 @@ pub use networking::{ContainerNetwork, Networking, PublishedPort};
 pub use priority::{PRIORITY_CLASS_LABEL, check_priority_class};
 pub use process::{Oversized, check_process};
 pub use secrets::{SECRETS_MAX, Secret, SecretVersions, check_secrets};
-pub use template::{Command, Fetch, Template, environment, labels, name_app};
+pub use template::{Command, Fetch, Template, environment, labels, name_app, name_volume_user};
 pub use volume::{Volume, VolumeSource};

@@ -131,6 +131,7 @@ impl Template<'_> {
             max_completion_time: self.time_limit.map(duration),
             ..Default::default()
         };
+        name_volume_user(&mut info, self.app);
         secrets::add(&mut info, self.secrets, self.secret_versions);
         info
     }
@@ -157,10 +158,27 @@ pub fn labels(labels: &BTreeMap<String, String>) -> Option<v1::Labels> {
 /// Names the app of a task or executor in container networks, whatever its own labels say.
 pub fn name_app(labels: &mut Option<v1::Labels>, networking: &Networking, app: &str) {
     if !networking.containers().is_empty() {
-        let all = &mut labels.get_or_insert_default().labels;
-        all.retain(|it| it.key() != APP);
-        all.push(v1::Label { key: Some(APP.to_owned()), value: Some(app.to_owned()) });
+        set_app(labels, app);
     }
+}
+
+/// The same for a task or its executor with a volume of the cluster, whose agent admits one writer of each app.
+pub fn name_volume_user(task: &mut v1::TaskInfo, app: &str) {
+    let has_volume = |container: &Option<Box<v1::ContainerInfo>>| {
+        container.iter().flat_map(|info| &info.volumes).any(meros_volumes::is_reference)
+    };
+    if has_volume(&task.container) {
+        set_app(&mut task.labels, app);
+    }
+    if let Some(executor) = task.executor.as_mut().filter(|it| has_volume(&it.container)) {
+        set_app(&mut executor.labels, app);
+    }
+}
+
+fn set_app(labels: &mut Option<v1::Labels>, app: &str) {
+    let all = &mut labels.get_or_insert_default().labels;
+    all.retain(|it| it.key() != APP);
+    all.push(v1::Label { key: Some(APP.to_owned()), value: Some(app.to_owned()) });
 }
 
 fn with_priority_class(own: &BTreeMap<String, String>, class: Option<&str>) -> Option<v1::Labels> {

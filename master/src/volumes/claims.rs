@@ -30,6 +30,11 @@ pub(super) fn claim(
     let rules = table.rules(namespace);
     rules.map_or(Ok(()), |it| it.judge_storage(&spec)).map_err(ObjectError::Forbidden)?;
     let mut status = object.volume_status();
+    if let Some(host) = status.sole_user_other_than(agent) {
+        return Err(refuse(&format!("has the mode single-writer, and is in use on {host}")));
+    }
+    // The new claim must not bring back the writers of an earlier one.
+    status.forget_ended_writers();
     let number = status.claim(agent).map_err(|why| refuse(&why))?;
     let is_new = status.generation == 0;
     let pending = table.list(VolumeDeletion::KIND.name, None).take_while(|_| is_new);

@@ -8,6 +8,7 @@ pub(crate) mod csi;
 mod duties;
 mod moves;
 mod service;
+pub(crate) mod writers;
 
 pub(crate) use moves::carry_out as order_move;
 pub(crate) use service::service;

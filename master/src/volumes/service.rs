@@ -131,6 +131,16 @@ impl volumes_server::Volumes for VolumeService {
         Ok(Response::new(UseState { is_unclaimed }))
     }
 
+    async fn report_writers(
+        &self,
+        request: Request<meros_volume_link::WriterNews>,
+    ) -> Result<Response<meros_volume_link::WriterVerdict>, Status> {
+        let news = request.get_ref();
+        let (_, agent) = self.admit(&request, news.agent.as_ref())?;
+        let change = self.objects().change(|it| super::writers::report(it, &agent.disk, news));
+        change.await.map(|(verdict, _)| Response::new(verdict)).map_err(status_of)
+    }
+
     async fn depart(&self, request: Request<Ticket>) -> Result<Response<Target>, Status> {
         let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
         let change = self.objects().change(|it| moves::depart(it, &agent, request.get_ref()));

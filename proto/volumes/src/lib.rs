@@ -2,15 +2,21 @@
 //! ([`Reference`]). This crate knows no store and no files.
 
 pub mod csi;
+mod databases;
+mod identity;
 mod moves;
 mod reference;
 mod spec;
 mod status;
+mod writers;
 
+pub use databases::{database_with_files, expected_database};
+pub use identity::accept_command;
 pub use moves::{Move, MoveOrder, TOGETHER_MAX, advance_moves};
 pub use reference::{DRIVER, Reference, add_grants, is_reference, remove_grants};
 pub use spec::{LOCAL, Storage, Volume, check_name};
 pub use status::{Claim, Home, Status};
+pub use writers::{Mode, Writer, WriterConflict, WriterReport, Writing};
 
 /// In an agent's list of runtimes: it mounts the cluster's volumes.
 pub const AGENT_RUNTIME: &str = "volumes";

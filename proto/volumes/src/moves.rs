@@ -135,6 +135,7 @@ impl Status {
         let is_due =
             |it: &mut Move| is_frozen && (&*it.id, &*it.to.disk, it.round) == (id, disk, round);
         let moving = self.moving.take_if(is_due).ok_or("has no move that this copy completes")?;
+        self.lineage = self.identity().to_owned();
         (self.id, self.agent) = (moving.id.clone(), Some(moving.to.clone()));
         self.generation += 1;
         Ok(moving)

@@ -135,7 +135,7 @@ impl Reference {
 
     /// What [`Reference::parse`] reads, without defaults.
     pub fn options(&self) -> Vec<(String, String)> {
-        let Volume { driver, options, size, shared } = &self.spec;
+        let Volume { driver, options, size, shared, .. } = &self.spec;
         let own = [
             ("driver", (driver != LOCAL).then(|| driver.clone())),
             ("size", size.map(|it| it.to_string())),

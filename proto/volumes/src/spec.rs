@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use meros_proto::spelling::suggestion;
 use serde::{Deserialize, Serialize};
 
-use crate::csi;
+use crate::{Mode, csi};
 
 /// The built-in driver.
 pub const LOCAL: &str = "local";
@@ -31,6 +31,12 @@ pub struct Volume {
     /// Every agent reaches the same data through the host path or the plugin.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    /// Sets the mode in the status. No stored spec has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<Mode>,
+    /// Adds an identity to those that the status `replaces`. No stored spec has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
 }
 
 /// What a [`Volume`]'s driver and options mean.
@@ -57,7 +63,14 @@ pub enum Storage<'a> {
 
 impl Default for Volume {
     fn default() -> Self {
-        Self { driver: LOCAL.to_owned(), options: BTreeMap::new(), size: None, shared: false }
+        Self {
+            driver: LOCAL.to_owned(),
+            options: BTreeMap::new(),
+            size: None,
+            shared: false,
+            mode: None,
+            replaces: None,
+        }
     }
 }
 
@@ -75,6 +88,9 @@ impl Volume {
         };
         if let Some((key, _)) = self.options.iter().find(is_bad) {
             return Err(format!("options: {key:?} needs a name, and no control characters"));
+        }
+        if self.replaces.as_ref().is_some_and(|id| !is_id(id)) {
+            return Err("replaces: it must be the id of a volume, 32 hexadecimal digits".to_owned());
         }
         if self.size == Some(0) {
             return Err("size: it must be at least 1 MiB".to_owned());
@@ -134,6 +150,10 @@ impl Volume {
     pub fn has_storage_of(&self, other: &Self) -> bool {
         (&self.driver, &self.options, self.shared) == (&other.driver, &other.options, other.shared)
     }
+}
+
+fn is_id(text: &str) -> bool {
+    text.len() == 32 && text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 fn nfs<'a>(file_system: &'a str, device: &'a str, options: &'a str) -> Result<Storage<'a>, String> {

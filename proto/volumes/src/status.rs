@@ -15,6 +15,9 @@ const CLAIMS_MAX: usize = 1_000;
 pub struct Status {
     /// Random, so that it differs if the volume was removed and created again. A move changes it too.
     pub id: String,
+    /// Stays through moves and restores, and differs for a volume that was created again. Empty: the same as `id`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub lineage: String,
     /// Where its data is. Absent until its first use, and if it is `shared`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<Home>,
@@ -32,6 +35,12 @@ pub struct Status {
     /// The agents that may have it mounted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<Claim>,
+    /// Who may write to it, and who does.
+    #[serde(flatten)]
+    pub writing: crate::Writing,
+    /// The identities of the volumes in whose place a user has accepted this one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replaces: Vec<String>,
     /// The number of the last claim.
     pub last_claim: u64,
     /// Its unfinished move to another agent.

@@ -54,6 +54,11 @@ pub fn of_framework(id: &str, name: &str, is_connected: bool) -> Option<Problem>
     (!is_connected).then(|| problem("framework", name, "disconnected", detail))
 }
 
+/// `warning` names the tasks that write to a volume which should have only one writer.
+pub fn of_writers(volume: &str, warning: Option<String>) -> Option<Problem> {
+    Some(problem("volume", volume, "several writers", warning?))
+}
+
 pub fn is_troubled_app(state: &str) -> bool {
     matches!(state, "failed" | "failing" | "unhealthy" | "paused" | "waiting")
 }
@@ -73,6 +78,9 @@ pub fn of_app(app: &Value) -> Option<Problem> {
     };
     if let Some(cause) = cause {
         detail += &format!("; {cause}");
+    }
+    if let Some(why) = app["waitsForVolume"].as_str() {
+        detail += &format!("; {why}");
     }
     let state = match ["updated", "instances"].map(|it| app["progress"][it].as_u64().unwrap_or(0)) {
         [_, 0] => state.to_owned(),

@@ -48,6 +48,7 @@ pub(crate) fn task_info(
     let mut info = template.into_task_info(&id, &agent.id, resources);
     if let Some(executor) = &task.executor {
         use_executor(&mut info, executor);
+        meros_task::name_volume_user(&mut info, &spec.id);
     }
     info
 }

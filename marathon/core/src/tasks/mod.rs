@@ -85,6 +85,7 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
     label_revision(spec, &mut info);
     if let Some(path) = spec.custom_executor() {
         use_executor(&mut info, path, launch);
+        meros_task::name_volume_user(&mut info, spec.id.as_str());
     }
     info
 }

@@ -57,6 +57,7 @@ pub(crate) fn launch_group(
         if pod.spec.pod.as_ref().is_some_and(|it| it.limits_containers) {
             isolation.linux_info.get_or_insert_default().share_cgroups = Some(false);
         }
+        meros_task::name_volume_user(&mut info, pod.spec.id.as_str());
         tasks.push(info);
     }
     let mut shared = container::of(pod, &assigned(pod.spec, &pod.task.id, &pod.task.ports))

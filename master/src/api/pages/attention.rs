@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
+use meros_objects::Spec;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
+use meros_objects::kinds::volume::Volume;
 use meros_plugin_api::authz::{Action, Object};
 use meros_web::attention::{self, Problem};
 use meros_web::{Link, cells, show};
@@ -90,6 +92,18 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
             let problem =
                 Problem { kind: "backup", name: it.key.title(), state: state.into(), detail };
             add(Some(problem), namespace.map_or("/ui/masters", |_| "/ui/volumes"), None);
+        }
+    }
+    let volumes = cx.api.objects().read(|it| {
+        let all = it.table.list(Volume::KIND.name, None);
+        Vec::from_iter(all.filter(|volume| !volume.status["writers"][1].is_null()).cloned())
+    });
+    for volume in volumes {
+        let (namespace, name) = (Some(volume.key.namespace.as_str()), &volume.key.name);
+        let stored = Object::Stored { kind: &volume.key.kind, namespace, name };
+        if cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored) {
+            let warning = volume.volume_status().writer_warning();
+            add(attention::of_writers(&volume.key.title(), warning), "/ui/volumes", None);
         }
     }
     for it in super::routes::view(cx).unwrap_or_default().attention {

@@ -24,6 +24,12 @@ impl Controller for Volumes {
         Volume::KIND
     }
 
+    fn prepare_put<'a>(&'a self, new: &mut Object) -> Later<'a, Option<super::Completion<'a>>> {
+        let settings = crate::volumes::writers::Settings::take_from(new);
+        let apply: super::Completion<'a> = Box::new(move |it, new| settings.apply(it, new));
+        Box::pin(std::future::ready(Ok(Some(apply))))
+    }
+
     fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
         let spec: Volume = new.spec().expect("the spec was validated");
         let Some(old) = transaction.table.get(&new.key) else {

@@ -1,0 +1,108 @@
+//! Recognizes the data of databases, which two servers must never open at once. Their own lock files name a process
+//! id, which means nothing in another container.
+
+use std::path::Path;
+
+/// How one database is recognized.
+struct Signs {
+    name: &'static str,
+    /// Its data directory has one of these.
+    files: &'static [&'static str],
+    /// Data directories that no other program uses.
+    directories: &'static [&'static str],
+    /// The last part of an image's repository, with a data directory that other programs use too.
+    images: &'static [(&'static str, &'static str)],
+    /// The variable that names its data directory.
+    variable: Option<&'static str>,
+}
+
+/// MariaDB comes before MySQL, whose files it has too.
+const ALL: [Signs; 6] = [
+    Signs {
+        name: "PostgreSQL",
+        files: &["PG_VERSION"],
+        directories: &["/var/lib/postgresql", "/var/lib/postgresql/data", "/bitnami/postgresql"],
+        images: &[],
+        variable: Some("PGDATA"),
+    },
+    Signs {
+        name: "MariaDB",
+        files: &["aria_log_control"],
+        directories: &["/bitnami/mariadb"],
+        images: &[("mariadb", "/var/lib/mysql")],
+        variable: None,
+    },
+    Signs {
+        name: "MySQL",
+        files: &["ibdata1"],
+        directories: &["/var/lib/mysql", "/bitnami/mysql", "/bitnami/mysql/data"],
+        images: &[],
+        variable: None,
+    },
+    Signs {
+        name: "MongoDB",
+        files: &["WiredTiger"],
+        directories: &["/var/lib/mongodb", "/bitnami/mongodb"],
+        images: &[("mongo", "/data/db")],
+        variable: None,
+    },
+    Signs {
+        name: "Redis",
+        files: &["dump.rdb", "appendonly.aof", "appendonlydir"],
+        directories: &["/var/lib/redis", "/bitnami/redis/data"],
+        images: &[("redis", "/data"), ("valkey", "/data")],
+        variable: None,
+    },
+    Signs {
+        name: "etcd",
+        files: &["member/wal"],
+        directories: &["/var/lib/etcd", "/etcd-data", "/bitnami/etcd"],
+        images: &[],
+        variable: Some("ETCD_DATA_DIR"),
+    },
+];
+
+/// The database whose data is in a directory. `has_file` says whether that has a relative path.
+pub fn database_with_files(has_file: impl Fn(&str) -> bool) -> Option<&'static str> {
+    ALL.iter().find(|signs| signs.files.iter().any(|file| has_file(file))).map(|signs| signs.name)
+}
+
+/// The database that a container will keep in the volume at `path`, which may still be empty.
+pub fn expected_database(
+    repository: &str,
+    path: &str,
+    variables: &[(String, String)],
+) -> Option<&'static str> {
+    let (image, path) = (repository.rsplit('/').next().unwrap_or_default(), Path::new(path));
+    let fits = |signs: &&Signs| {
+        let mut named = variables.iter().filter(|(name, _)| Some(name.as_str()) == signs.variable);
+        signs.directories.iter().any(|directory| path == Path::new(directory))
+            || signs.images.iter().any(|&(name, data)| name == image && path == Path::new(data))
+            || named.any(|(_, directory)| Path::new(directory).starts_with(path))
+    };
+    ALL.iter().find(fits).map(|signs| signs.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_volume_is_expected_to_hold_a_database_only_at_its_data_directory() {
+        let variables = [("PGDATA".to_owned(), "/srv/pg/data".to_owned())];
+        for (repository, path, expected) in [
+            ("docker.io/library/postgres", "/var/lib/postgresql/", Some("PostgreSQL")),
+            ("example.com/own", "/var/lib/postgresql/data", Some("PostgreSQL")),
+            ("example.com/own", "/srv/pg", Some("PostgreSQL")),
+            ("docker.io/library/postgres", "/var/lib/postgresql/archive", None),
+            ("docker.io/library/postgres", "/srv/p", None),
+            ("docker.io/library/mariadb", "/var/lib/mysql", Some("MariaDB")),
+            ("docker.io/library/percona", "/var/lib/mysql", Some("MySQL")),
+            ("docker.io/library/mongo", "/data/db", Some("MongoDB")),
+            ("docker.io/library/redis", "/data", Some("Redis")),
+            ("docker.io/library/busybox", "/data", None),
+        ] {
+            assert_eq!(expected_database(repository, path, &variables), expected, "{path}");
+        }
+    }
+}
