@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use meros_service_core::RememberedVolumes;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::{Batch, Timer};
@@ -46,6 +47,9 @@ pub struct JobState {
     /// When the delivery of a notification last failed, and why.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_undelivered: Option<(Millis, String)>,
+    /// The named volumes that the job has had.
+    #[serde(default, skip_serializing_if = "RememberedVolumes::is_empty")]
+    pub volumes: RememberedVolumes,
 }
 
 impl Job {
@@ -130,6 +134,7 @@ impl Batch {
         (job.spec, job.document) = (Arc::new(spec), document);
         self.note_skipped(&id, skipped);
         self.changes.mark(Key::JobState(id.clone()));
+        self.remember_volumes(&id);
         self.definition_changed(&id);
         self.claim_secrets(&id);
         Ok(())
@@ -165,6 +170,7 @@ impl Batch {
         let job = self.jobs.remove(id).unwrap_or_default();
         self.avoidance.forget_job(id);
         self.set_claim(id);
+        self.remember_volumes(id);
         job.active.iter().chain(&job.history).for_each(|run| self.forget_run(*run));
         // The notifications take its room.
         for item in [Item::Job, Item::JobState] {

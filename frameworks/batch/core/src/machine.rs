@@ -94,6 +94,7 @@ pub struct Batch {
     pub(crate) agent_feed: AgentFeed,
     pub(crate) objects: Mirror,
     pub(crate) volumes: VolumePlaces,
+    pub(crate) volume_facts: meros_service_core::VolumeFacts<String>,
     pub(crate) claims: Claims<String>,
     pub(crate) awaited_claims: AwaitedClaims,
     pub(crate) requires_namespaces: bool,
@@ -131,6 +132,7 @@ impl Batch {
             agent_feed: AgentFeed::default(),
             objects: Mirror::default(),
             volumes: VolumePlaces::default(),
+            volume_facts: Default::default(),
             claims: Claims::new("", "job"),
             awaited_claims: AwaitedClaims::new(),
             requires_namespaces: false,
@@ -217,6 +219,7 @@ impl Batch {
                 let changed = self.objects.apply(&event);
                 self.namespaces_changed(&changed, was_waiting);
                 self.secrets_changed(&event, &changed);
+                self.volume_facts_changed(&changed);
                 if self.volumes.follow(&self.objects, &changed) {
                     self.queue.review_volumes();
                 }

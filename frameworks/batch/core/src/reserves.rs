@@ -1,5 +1,7 @@
 //! The most that rows can grow to without another admission. [`crate::space`] counts that in the place of their sizes.
 
+use meros_service_core::RememberedVolumes;
+
 use crate::Round;
 use crate::rounds::Arrivals;
 use crate::rows::size_in_row;
@@ -22,7 +24,8 @@ const CURSOR_BYTES: u64 = 128;
 /// A job's state.
 pub(crate) fn of_state(spec: &JobSpec, arrivals: &Arrivals) -> u64 {
     let cursors = spec.schedules.iter().map(|it| CURSOR_BYTES + size_in_row(&it.id));
-    STATE_BYTES + spec.id.len() as u64 + cursors.sum::<u64>() + arrivals.bytes_max()
+    let volumes = spec.task.named_volumes().map(|it| RememberedVolumes::bytes_for(&it.name));
+    STATE_BYTES + spec.id.len() as u64 + cursors.chain(volumes).sum::<u64>() + arrivals.bytes_max()
 }
 
 /// A run that can go on to its end: with one unfinished attempt, its last successful one, and its last other one.

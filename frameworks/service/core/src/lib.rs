@@ -14,6 +14,7 @@ mod mirror;
 mod stable_hash;
 mod timers;
 mod update;
+mod volume_facts;
 mod volumes;
 
 pub use agent_feed::{AgentChanges, AgentFeed, AgentState, KnownAgent};
@@ -30,4 +31,5 @@ pub use mirror::{Mirror, ObjectEvent};
 pub use stable_hash::stable_hash;
 pub use timers::Timers;
 pub use update::{CheckResult, IpAddress, TaskUpdate};
+pub use volume_facts::{RememberedVolumes, VolumeFacts, VolumeUsers};
 pub use volumes::{VolumeHome, VolumePlace, VolumePlaces};

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Event, Key, Object};
+use meros_proto::cluster_version::ClusterVersion;
 use serde_json::{Value, json};
 
 use crate::world::World;
@@ -52,4 +54,30 @@ fn a_bad_name_and_a_job_on_every_agent_are_refused() {
     assert!(refusal(&mut world, job("../db")).contains("no valid name"));
     let everywhere = json!({"everyAgent": true, "task": job("db")["task"]});
     assert!(refusal(&mut world, everywhere).contains("named volume"));
+}
+
+#[test]
+fn a_run_waits_while_the_name_leads_to_another_volume_until_a_user_accepts_that() {
+    let mut world = World::with(&[job("data")]);
+    let key = Key::of::<Volume>("default", "data");
+    let put =
+        |status| Event::Put(Arc::new(Object { key: key.clone(), status, ..Object::default() }));
+    world.change_object(Event::Put(VersionOfCluster::object(ClusterVersion::LATEST).into()));
+    world.change_object(put(json!({"id": "first", "generation": 1})));
+    world.pass(1);
+    let sample = include_str!("../../../../../tests/formats/0.4.0/remembered-volumes.json");
+    let row: Value = serde_json::from_slice(&world.rows["state:a"]).unwrap();
+    assert_eq!(row[1]["volumes"], serde_json::from_str::<Value>(sample).unwrap()["volumes"]);
+
+    world.change_object(Event::Remove(key.clone()));
+    world.restart();
+    world.pass(1);
+    let run = world.start("a");
+    assert!(world.why(run).starts_with("its volume data no longer exists"), "{}", world.why(run));
+    world.change_object(put(json!({"id": "second", "generation": 1})));
+    world.pass(1);
+    assert!(world.why(run).ends_with("--replaces first`") && world.launched.is_empty());
+    world.change_object(put(json!({"id": "second", "generation": 1, "replaces": ["first"]})));
+    world.pass(1);
+    assert!(!world.launched.is_empty());
 }
