@@ -584,6 +584,7 @@ paths:
                         lastTaskFailure: {type: object}
                         autoscale: {type: object, description: 'min, max, and lastDecision and lastChange with at, from, to and reason'}
                         rolledBack: {type: string, description: 'Why the last update was rolled back; unknown after a failover'}
+                        waitsForVolume: {type: string, description: 'Why no agent can give a waiting instance its named volumes'}
                         routeNotes: {type: array, items: {type: string}, description: 'Why the route is not stored, and labels of marathon-lb without effect'}
                         lastRestart: {type: object, properties: {taskId: {type: string}, at: {type: string}}}
         default: {$ref: '#/components/responses/Error'}

@@ -70,6 +70,7 @@ impl Core for Marathon {
                 self.secrets_changed(now, &event, &changed);
                 self.namespaces_changed(&changed, out);
                 self.volumes_changed(&changed);
+                self.volume_facts_changed(&changed);
                 self.routes_changed(now, &event, &changed);
             }
             Input::Master(MasterEvent::Offers(mut offers)) => {
@@ -162,6 +163,8 @@ impl Marathon {
             self.footprints.waiting.remove(&app);
             self.expire_vacancies(now, &app);
             self.review(now, &app, out);
+            self.remember_volumes(&app);
+            self.review_writers(&app);
             self.stop_without_replacement(now, &app, out);
             self.review_balance(now, &app, out);
             self.review_serving(&app);

@@ -81,6 +81,8 @@ pub struct ChangeDone {
     pub plan: Arc<Plan>,
     /// The apps that were put, as they are now, in the order in which they were put.
     pub apps: Vec<PutDone>,
+    /// The apps whose new instances start without the files in the `VOLUME`s of their images.
+    pub losing_image_volumes: Vec<PathId>,
 }
 
 /// A created or replaced app.
@@ -155,7 +157,13 @@ pub struct Violation {
 
 impl ChangeDone {
     pub(crate) fn of(version: Version, plan: Arc<Plan>) -> Self {
-        Self { version, deployment: plan.id.clone(), plan, apps: Vec::new() }
+        Self {
+            version,
+            deployment: plan.id.clone(),
+            plan,
+            apps: Vec::new(),
+            losing_image_volumes: Vec::new(),
+        }
     }
 }
 

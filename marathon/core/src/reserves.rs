@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use meros_service_core::RememberedVolumes;
 use meros_task::Secret;
 
 use crate::apps::RunSpec;
@@ -74,8 +75,12 @@ impl Sizes {
             + NUMBER_BYTES * (spec.needs_host_ports().count() as u64 + times)
             + containers * (PART_BYTES + NOTE_BYTES_MAX as u64 + id)
             + u64::from(spec.is_resident()) * PART_BYTES;
+        // Each number of an ordered app has its own volumes.
+        let volumes: u64 =
+            spec.named_volumes().map(|it| RememberedVolumes::bytes_for(&it.name)).sum();
+        let instance = instance + u64::from(spec.ordered.is_some()) * volumes;
         // The app's revisions may name the version twice.
-        Self { definition: of_row(&Arc::new(widest)) + 2 * NUMBER_BYTES, instance }
+        Self { definition: of_row(&Arc::new(widest)) + 2 * NUMBER_BYTES + volumes, instance }
     }
 
     /// The larger of the copies that a deployment has of an app.

@@ -7,7 +7,7 @@ use meros_proto::ids::FrameworkId;
 use meros_proto::machine::Outputs;
 use meros_proto::time::Now;
 use meros_proto::time::Timestamp;
-use meros_service_core::{AgentFeed, Mirror};
+use meros_service_core::{AgentFeed, Mirror, VolumeFacts};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -70,6 +70,9 @@ pub struct Marathon {
     pub(crate) releases: Releases,
     pub(crate) overdue: Overdue,
     pub(crate) named: NamedVolumes,
+    pub(crate) volume_facts: VolumeFacts<PathId>,
+    /// When the last instance with data was retired.
+    pub(crate) last_retirement: Timestamp,
     pub(crate) returning: Returning,
     pub(crate) vacancies: Vacancies,
     pub(crate) placer: Placer,
@@ -136,6 +139,8 @@ impl Marathon {
             releases: Releases::default(),
             overdue: Overdue::default(),
             named: NamedVolumes::default(),
+            volume_facts: VolumeFacts::default(),
+            last_retirement: Timestamp::from_nanos(0),
             returning: Returning::default(),
             vacancies: Vacancies::default(),
             placer: Placer::default(),

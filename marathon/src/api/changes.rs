@@ -136,8 +136,19 @@ pub(crate) async fn rebalance(api: &Api, request: &Request, id: &str) -> Result<
 
 /// The response to a change that started a deployment.
 pub(crate) fn deployed(status: StatusCode, done: &ChangeDone) -> Reply {
-    Reply::json(status, &DeploymentResult::new(done))
-        .with_header(DEPLOYMENT_ID, done.deployment.as_str())
+    let reply = Reply::json(status, &DeploymentResult::new(done));
+    warn_of_lost_files(reply.with_header(DEPLOYMENT_ID, done.deployment.as_str()), done)
+}
+
+/// Adds a warning for each app whose update discards what it has written to a `VOLUME` of its image.
+pub(super) fn warn_of_lost_files(reply: Reply, done: &ChangeDone) -> Reply {
+    let header = http::HeaderName::from_static(meros_proto::versions::WARNING_HEADER);
+    done.losing_image_volumes.iter().take(WARNINGS_MAX).fold(reply, |reply, app| {
+        let warning = format!(
+            "{app} loses the files in a VOLUME of its image with this update; only a volume at that very path keeps them"
+        );
+        reply.with_header(header.clone(), &warning)
+    })
 }
 
 /// Reads the body of `request`, or returns the errors in its shape. Warns of its ignored keys.

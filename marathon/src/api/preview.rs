@@ -27,7 +27,8 @@ pub(super) async fn answer(api: &Api, request: &Request, kind: &str) -> Result<R
             let [before, after] = [&it.before, &it.after].map(|spec| spec.as_deref().map(compared));
             diff::change(id.as_str(), before.as_ref(), after.as_ref())
         });
-        Ok(Reply::ok(&json!({"changes": Value::from_iter(changes)})))
+        let reply = Reply::ok(&json!({"changes": Value::from_iter(changes)}));
+        Ok(changes::warn_of_lost_files(reply, &done))
     })
     .await
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::offers::blockers::Blocker;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::View;
 use meros_service::http::{ApiError, Reply, Request, render};
@@ -69,6 +70,7 @@ fn of_app(view: &View, app: &RunSpec, status: &Status) -> Value {
         ("autoscale", json!(super::autoscaling::status(view, app))),
         ("rolledBack", json!(view.rollback_of(app))),
         ("routeNotes", json!(Some(status::route_notes(view, app)).filter(|it| !it.is_empty()))),
+        ("waitsForVolume", json!(awaited_volume(view, app, status))),
         ("lastTaskFailure", json!(view.failures.get(&app.id).map(|it| TaskFailureView::new(it)))),
         (
             "lastRestart",
@@ -80,6 +82,18 @@ fn of_app(view: &View, app: &RunSpec, status: &Status) -> Value {
         }
     }
     shown
+}
+
+/// Why no agent can give a waiting instance its named volumes.
+fn awaited_volume<'a>(view: &'a View, app: &RunSpec, status: &Status) -> Option<&'a str> {
+    if status.state != "waiting" || !app.has_named_volumes() {
+        return None;
+    }
+    let item = view.queue.iter().find(|item| item.app.id == app.id)?;
+    item.blockers.iter().find_map(|blocker| match blocker {
+        Blocker::NamedVolume { why, home: None } => Some(why.as_str()),
+        _ => None,
+    })
 }
 
 fn counts(id: &PathId, kind: &str, status: &Status) -> Value {

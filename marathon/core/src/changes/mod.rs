@@ -36,6 +36,7 @@ mod service_ports;
 mod space;
 mod stored_root;
 mod validate;
+mod volumes;
 
 /// A changed root that isn't accepted yet.
 #[derive(Debug)]
@@ -321,6 +322,7 @@ impl Marathon {
         validate::dependency_pairs(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
         validate::root(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
         self.validate_updates(&draft)?;
+        self.validate_volumes(&draft)?;
 
         let id = DeploymentId::new(
             u128::from(self.generators.deployments.next_u64()) << 64
@@ -330,8 +332,10 @@ impl Marathon {
         let mut plan = Plan::between(&self.root, &draft.root, id, victims, added_groups);
         plan.control.is_direct = draft.is_direct;
         draft.moves.iter().for_each(|(app, _)| plan.include(&draft.root, app));
+        let losing_image_volumes = self.apps_losing_image_volumes(&plan);
         if draft.dry_run {
-            return Ok(ChangeDone::of(self.root.version, Arc::new(plan)));
+            let done = ChangeDone::of(self.root.version, Arc::new(plan));
+            return Ok(ChangeDone { losing_image_volumes, ..done });
         }
         let mut replaced = self.deployments.conflicting(&plan);
         if !replaced.is_empty() && draft.undoes.is_none() && live::is_all_that_changes(&plan) {
@@ -369,7 +373,7 @@ impl Marathon {
         let done = self.announce_change(now, &draft, &plan, group, out);
         self.start_deployment(now, Arc::clone(&plan), &old, out);
         self.free_space(&plan, &admitted, out);
-        Ok(done)
+        Ok(ChangeDone { losing_image_volumes, ..done })
     }
 
     /// Publishes that `draft` has become the root, and returns the answer for its caller.

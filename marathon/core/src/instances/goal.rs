@@ -71,7 +71,7 @@ impl Marathon {
         }
     }
 
-    /// Schedules up to `count` parked instances, those with the newest data first. Returns how many
+    /// Schedules up to `count` parked instances, those that were retired last first. Returns how many
     /// instances need new volumes: not those whose volumes are about to be free.
     fn reuse_volumes(
         &mut self,
@@ -124,14 +124,16 @@ impl Marathon {
             return self.decommission(now, id, out);
         };
         if instance.goal == Goal::Running {
+            let instance = Arc::clone(instance);
+            let since = self.time_of_retirement(now, &instance);
             self.save(
                 Arc::new(Instance {
                     goal: Goal::Stopped,
                     image_home: None,
                     end: None,
                     attempts: Attempts::default(),
-                    since: now.wall,
-                    ..Instance::clone(instance)
+                    since,
+                    ..Instance::clone(&instance)
                 }),
                 out,
             );

@@ -27,7 +27,7 @@ pub struct Instance {
     pub goal: Goal,
     /// How often it was launched; the number of its task, once it has one.
     pub incarnation: u32,
-    /// Since when it is in its condition.
+    /// Since when it is in its condition. For a stopped one with data: when it was retired.
     pub since: Timestamp,
     /// Its task. `None`: it is scheduled, parked or has ended.
     pub task: Option<Task>,

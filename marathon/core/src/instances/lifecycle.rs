@@ -118,7 +118,10 @@ impl Marathon {
             let begun = RunTime::counted(now.mono, Duration::ZERO);
             task.run_time = task.run_time.or(Some(begun));
         }
-        moved.since = now.wall;
+        // Parked instances return in the order of their retirement, however long each took to stop.
+        if moved.goal != Goal::Stopped || !moved.has_data() {
+            moved.since = now.wall;
+        }
 
         if task.containers.is_empty() {
             self.publish_status(now, &moved, &task, update, out);

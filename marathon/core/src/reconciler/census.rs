@@ -82,6 +82,7 @@ impl Marathon {
         let old = self.instances.tally(app, ..target.revision());
         let are_alike = old.healthy == old.wanted
             && !target.has_slots()
+            && !target.is_resident()
             && self.instances.leaving_of(app).next().is_none()
             && (Arc::ptr_eq(stable, target)
                 || self.instances.tally(app, stable.revision()..=stable.version).wanted
@@ -139,7 +140,15 @@ impl Marathon {
                 break;
             }
             spare -= if health == HEALTHY { alike.len() } else { 0 };
-            chosen.extend(alike.into_iter().map(|it| it.id.clone()));
+            match target.is_resident() {
+                // The order decides whose volumes are used first if fewer instances return.
+                true => chosen.extend(victims::choose(
+                    alike.iter().copied(),
+                    alike.len(),
+                    target.kill_selection,
+                )),
+                false => chosen.extend(alike.into_iter().map(|it| it.id.clone())),
+            }
         }
         chosen
     }

@@ -81,6 +81,21 @@ impl Marathon {
         self.trim(now, target, Among::New, (surplus, spare), out);
     }
 
+    /// An update that also shrinks an app with persistent volumes first stops the instances that scaling alone
+    /// would. Otherwise the order in which agents get the new image would decide whose data stays in use.
+    pub(super) fn trim_resident(
+        &mut self,
+        now: Now,
+        target: &Arc<RunSpec>,
+        allowance: Allowance,
+        out: &mut Out,
+    ) {
+        if target.is_resident() && allowance.is_final {
+            let surplus = self.census(target).all().counted.saturating_sub(allowance.total);
+            self.trim(now, target, Among::All, (surplus, usize::MAX), out);
+        }
+    }
+
     fn trim(
         &mut self,
         now: Now,

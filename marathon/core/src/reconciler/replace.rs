@@ -120,6 +120,7 @@ impl Marathon {
             stage.paced = 0;
         }
         self.trim_new(now, target, stage.allowance, out);
+        self.trim_resident(now, target, stage.allowance, out);
         self.retire_broken(now, target, old_min_at(stage), out);
 
         let (census, revisions) = (self.census(target), self.reconciler.of(&target.id));
@@ -132,7 +133,8 @@ impl Marathon {
             started: census.new.counted,
             resident: target.has_exclusive_volumes(),
         };
-        let mut bounds = Bounds::of(&revisions.strategy(target), situation);
+        let strategy = self.strategy_for_volumes(target, revisions.strategy(target));
+        let mut bounds = Bounds::of(&strategy, situation);
         bounds.max_capacity = bounds.max_capacity.max(stage.allowance.most());
         // The one instance beyond the capacity is only for taking an old one's place.
         if target.stops_first() && census.old.wanted + census.old.ending == 0 {

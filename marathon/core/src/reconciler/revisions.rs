@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use meros_service_core::RememberedVolumes;
 use serde::{Deserialize, Serialize};
 
 use crate::apps::{Rollout, RunSpec, UpgradeStrategy};
@@ -31,6 +32,9 @@ pub struct Revisions {
     /// Of an ordered app: the numbers below this have had their turn to start, and not yet that to stop.
     #[serde(default, skip_serializing_if = "crate::apps::is_zero")]
     size: u32,
+    /// The named volumes that the app has had.
+    #[serde(default, skip_serializing_if = "RememberedVolumes::is_empty")]
+    pub(crate) volumes: RememberedVolumes,
 }
 
 /// An unfinished update, or the first start.
@@ -112,6 +116,7 @@ impl Revisions {
             abandoned: BTreeSet::new(),
             untried: BTreeSet::new(),
             size: 0,
+            volumes: RememberedVolumes::NONE,
         };
         &SETTLED
     }

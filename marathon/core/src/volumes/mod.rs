@@ -9,7 +9,8 @@
 //! Invariant: only volumes with a stored [`Release`] are destroyed. Those of unknown instances stay,
 //! because a restored backup may just have forgotten them. An [`Adoption`] takes them back.
 //!
-//! The volumes of the cluster belong to no instance, and Marathon never destroys one: see `named`.
+//! The volumes of the cluster belong to no instance, and Marathon never destroys one: see `named`,
+//! `remembered` and `writers`.
 
 mod adoption;
 mod disks;
@@ -18,7 +19,10 @@ mod of_images;
 mod operations;
 mod overdue;
 mod releases;
+mod remembered;
 mod reservations;
+mod retirement;
+mod writers;
 
 pub use adoption::Adoption;
 pub(crate) use named::NamedVolumes;

@@ -59,6 +59,10 @@ impl Marathon {
             let options = it.options.iter().map(|it| (&*it.key, &*it.value));
             VolumeUse::new(it.name_for(instance.number()), options)
         });
+        let other_volume = self.other_volume(&instance.spec, instance.number());
+        if let Some(why) = other_volume.or_else(|| self.other_writer(instance)) {
+            return VolumePlace::Nowhere(why);
+        }
         let place = places.place_among(&self.agents, namespace, &Vec::from_iter(uses));
         if !matches!(place, VolumePlace::Anywhere | VolumePlace::Among(_)) {
             return place;

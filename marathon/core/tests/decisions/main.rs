@@ -46,5 +46,6 @@ mod spread;
 mod templates;
 mod unreachable;
 mod upgrades;
+mod volume_safety;
 mod wire;
 mod world;

@@ -17,7 +17,7 @@ use crate::world::{World, app, changed, id, task_of};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn with_volumes(id: &str, instances: u32, names: &[&str]) -> RunSpec {
+pub(crate) fn with_volumes(id: &str, instances: u32, names: &[&str]) -> RunSpec {
     let volume = |name: &&str| {
         let named =
             NamedVolume { name: (*name).into(), options: Vec::new(), shared: false, written: None };
@@ -42,7 +42,7 @@ fn bind(world: &mut World, name: &str, agent: usize) {
     world.run_for(Duration::from_millis(1));
 }
 
-fn why(world: &mut World, app: &str) -> String {
+pub(crate) fn why(world: &mut World, app: &str) -> String {
     Vec::from_iter(world.blockers(app).iter().map(ToString::to_string)).join("\n")
 }
 

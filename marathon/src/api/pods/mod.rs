@@ -262,7 +262,10 @@ fn announced(
     reply: Reply,
 ) -> Reply {
     announce(api, request, event);
-    reply.with_header(DEPLOYMENT_ID, done.deployment.as_str())
+    super::changes::warn_of_lost_files(
+        reply.with_header(DEPLOYMENT_ID, done.deployment.as_str()),
+        done,
+    )
 }
 
 pub(super) fn announce(api: &Api, request: &Request, event: &'static str) {

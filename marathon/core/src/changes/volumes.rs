@@ -1,0 +1,69 @@
+//! What a change of the root means for the data of its apps.
+
+use meros_proto::ids::AgentId;
+
+use super::Draft;
+use crate::apps::RunSpec;
+use crate::deployment::Plan;
+use crate::output::{ChangeError, Violation};
+use crate::path_id::PathId;
+use crate::state::Marathon;
+
+impl Marathon {
+    /// Refuses a definition whose instances could never start with their volumes, before the old ones are stopped.
+    /// Undoing a deployment is always possible: its instances would wait.
+    pub(super) fn validate_volumes(&self, draft: &Draft) -> Result<(), ChangeError> {
+        let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
+        for new in put.filter(|spec| spec.has_named_volumes() && draft.undoes.is_none()) {
+            let old = self.root.apps.get(&new.id).map(AsRef::as_ref);
+            let left_behind = old.and_then(|old| self.volume_left_behind(old, new));
+            let faults = [
+                ("/role", left_behind.map(|why| format!("can't be changed yet: {why}"))),
+                ("/instances", self.second_writer(&draft.root, old, new)),
+                ("/", old.and_then(|old| self.other_volume_in_update(old, new))),
+                ("/constraints", old.and_then(|old| self.excluded_home(old, new))),
+            ];
+            if let Some((path, why)) = faults.into_iter().find_map(|(path, why)| Some((path, why?)))
+            {
+                return Err(ChangeError::Invalid(vec![Violation::new(path, why)]));
+            }
+        }
+        Ok(())
+    }
+
+    /// Names an agent that has the volume of a running instance of `old`, and that the constraints of `new` exclude.
+    fn excluded_home(&self, old: &RunSpec, new: &RunSpec) -> Option<String> {
+        if new.instances == 0 || !new.config_differs(old) {
+            return None;
+        }
+        let (namespace, rules) = (self.namespace_of(new), self.queue.known_rules_of(new));
+        let alone = rules.neighbours(std::iter::empty());
+        let running = self.instances.of(&old.id).filter(|it| it.counts() && it.task.is_some());
+        let staying = running.filter(|it| it.number().is_none_or(|number| number < new.instances));
+        let mut names = staying.take(new.distinct_volume_users()).flat_map(|instance| {
+            new.named_volumes().map(move |volume| volume.name_for(instance.number()))
+        });
+        names.find_map(|name| {
+            let status = self.objects.table().volume(namespace, &name).filter(|it| !it.movable)?;
+            let home = status.moving.map(|moving| moving.to).or(status.agent)?;
+            let agent = self.agents.get(&AgentId::parse(&home.id).ok()?)?.agent.as_ref()?;
+            rules.broken(agent, &alone).map(|_| {
+                format!(
+                    "they exclude {}, which has the volume {name}, so no new instance could start: first run \
+                     `meros volume move {name} --namespace {namespace} --to AGENT --force`",
+                    agent.hostname
+                )
+            })
+        })
+    }
+
+    /// The apps whose instances `plan` replaces, and which have files in a `VOLUME` of their image.
+    pub(super) fn apps_losing_image_volumes(&self, plan: &Plan) -> Vec<PathId> {
+        let replaced = plan.affected.iter().filter(|(_, change)| {
+            let both = change.before.as_ref().zip(change.after.as_ref());
+            both.is_some_and(|(before, after)| before.revision() != after.revision())
+        });
+        let has_some = |app: &&PathId| self.instances.of(app).any(|it| it.image_home.is_some());
+        replaced.map(|(app, _)| app).filter(has_some).cloned().collect()
+    }
+}
