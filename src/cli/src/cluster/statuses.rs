@@ -66,6 +66,8 @@ pub(crate) struct Status {
     pub(crate) route_notes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rolled_back: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) waits_for_volume: Option<String>,
 }
 
 #[derive(Deserialize)]

@@ -11,6 +11,7 @@ mod inspect;
 mod jobs;
 mod networks;
 mod open_ports;
+mod orphans;
 mod projects;
 mod running;
 mod up;

@@ -85,7 +85,7 @@ pub(super) async fn run(
         )));
     }
     check_owners(&marathon, &stack, &before).await?;
-    let removals = removals(&stack, &before, up.prune, &flags);
+    let removals = removals(&stack, &before, up.prune, &flags)?;
     let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
     let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
@@ -196,31 +196,29 @@ fn is_wanted(stack: &Stack, member: &Value) -> bool {
     apps.chain(stack.jobs.iter().map(|job| &job.definition["id"])).any(|id| *id == member["id"])
 }
 
-/// The apps that have become jobs and the reverse, and with `prune` what is no longer in the files.
+/// The apps that have become jobs and the reverse, and with `prune` what is no longer in the files. Fails if
+/// what stays of that has a volume that a service needs.
 fn removals<'a>(
     stack: &Stack,
     before: &'a Running,
     prune: bool,
     flags: &ChangeFlags,
-) -> Vec<Removal<'a>> {
+) -> Result<Vec<Removal<'a>>, Failure> {
     let apps = stack.apps.iter().map(|app| text(&app.get("labels")[COMPOSE_SERVICE]));
     let selected =
         BTreeSet::from_iter(apps.chain(stack.jobs.iter().map(|job| job.service.as_str())));
-    let goes = |member: &&Value| {
-        let service = service_of(member).unwrap_or_default();
-        if is_wanted(stack, member) || stack.others.contains(service) {
-            return false;
-        }
-        let goes = prune || selected.contains(service);
-        if !goes {
-            errln!(
-                "warning: {} is no longer in the files; --prune removes it",
-                text(&member["id"])
-            );
-        }
-        goes
-    };
-    flags.removals(before.jobs.own().chain(before.apps()).filter(goes))
+    let members = Vec::from_iter(before.jobs.own().chain(before.apps()));
+    let unwanted = members.iter().copied().filter(|member| {
+        !is_wanted(stack, member) && !stack.others.contains(service_of(member).unwrap_or_default())
+    });
+    let (going, orphans): (Vec<_>, Vec<_>) = unwanted
+        .partition(|member| prune || selected.contains(service_of(member).unwrap_or_default()));
+    let (apps, jobs) = (stack.definitions(), stack.jobs.iter().map(|job| &job.definition));
+    super::orphans::check_volumes(&orphans, &members, items(&apps).chain(jobs))?;
+    for orphan in orphans {
+        errln!("warning: {} is no longer in the files; --prune removes it", text(&orphan["id"]));
+    }
+    Ok(flags.removals(going.into_iter()))
 }
 
 impl Start<'_> {

@@ -22,6 +22,7 @@ pub(super) struct Contents {
     /// Definitions, each with the path of its kind: `apps` or `pods`.
     pub(super) apps: Vec<(&'static str, Value)>,
     pub(super) jobs: Vec<String>,
+    pub(super) job_definitions: Vec<Value>,
     /// Those with its principals, or only with its roles.
     pub(super) frameworks: Vec<String>,
     /// Marathon or the batch framework couldn't be asked.
@@ -99,9 +100,11 @@ impl Contents {
         loop {
             let page: Value =
                 batch.get(&format!("/v1/batch/jobs?limit=1000&after={}", encoded(&after))).await?;
-            let ids = items(&page["jobs"]).map(|it| text(&it["id"]));
-            self.jobs
-                .extend(ids.filter(|it| meros_namespaces::of_name(it) == name).map(str::to_owned));
+            let is_own = |job: &&Value| meros_namespaces::of_name(text(&job["id"])) == name;
+            for job in items(&page["jobs"]).filter(is_own) {
+                self.jobs.push(text(&job["id"]).to_owned());
+                self.job_definitions.push(job.clone());
+            }
             match page["next"].as_str().filter(|it| **it < *end) {
                 Some(next) => next.clone_into(&mut after),
                 None => return Ok(()),

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod contents;
+mod left_behind;
 mod removal;
 mod settings;
 mod space;
@@ -44,6 +45,9 @@ pub(crate) enum Order {
         /// Take over the role, apps and jobs that have this name. Shows what restarts, and asks first
         #[arg(long)]
         adopt: bool,
+        /// Go on although apps or jobs need volumes, secrets or networks of default. Such apps keep their role
+        #[arg(long, requires = "adopt")]
+        partly: bool,
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
@@ -97,10 +101,10 @@ pub(crate) enum Order {
 pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     match order {
         Order::List { listing, quiet } => list(&listing, quiet).await,
-        Order::Create { name, settings, adopt, confirmation, cluster, batch } => {
+        Order::Create { name, settings, adopt, partly, confirmation, cluster, batch } => {
             (Namespace::KIND.check_name)(&name).map_err(Failure::new)?;
             let spec = settings.apply(Namespace { adopt, ..Namespace::default() });
-            adoption::create(&name, &spec, confirmation, (&cluster, &batch)).await
+            adoption::create(&name, &spec, partly, confirmation, (&cluster, &batch)).await
         }
         Order::Update { name, settings, cluster } => {
             let changed = change(&cluster, &name, |spec| settings.apply(spec)).await?;

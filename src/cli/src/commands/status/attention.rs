@@ -88,6 +88,7 @@ pub(super) async fn find(
     all.extend(apps.iter().filter_map(of_app));
     all.extend(jobs.iter().filter_map(of_job));
     all.extend(findings.take("backups", backup::list::problems(master).await, false));
+    all.extend(crate::commands::volume::settings::writer_problems(master).await);
     all.extend(findings.take("routes", Routes::attention(master).await, false));
     Findings { problems: all, ..findings }
 }

@@ -5,6 +5,7 @@ mod evacuation;
 mod groups;
 mod moves;
 mod resize;
+pub(super) mod settings;
 
 pub(super) use evacuation::Evacuation;
 
@@ -53,6 +54,10 @@ pub(crate) enum Order {
         #[command(flatten)]
         format: Format,
     },
+    /// Set how many tasks may write to a volume
+    Update(settings::Update),
+    /// Let the apps and jobs that wait for an earlier volume of this name start on the present one
+    Accept(settings::Accept),
     /// Expand a volume of a CSI driver. For others, change the size that is noted
     Resize(resize::Flags),
     /// Move a volume to another agent. Its tasks stop for the last part of the copy, and start there
@@ -86,6 +91,9 @@ pub(crate) struct NewVolume {
     /// Every agent reaches the same data through this host path or plugin
     #[arg(long)]
     shared: bool,
+    /// How many tasks may write to it. With auto any number, but to a database only one of each app or image
+    #[arg(long, value_parser = settings::mode_parser())]
+    mode: Option<meros_objects::kinds::volume::Mode>,
     /// Its size, such as 10g. Without a CSI driver it is only a note
     #[arg(long, value_parser = units::mebibytes)]
     size: Option<f64>,
@@ -107,6 +115,8 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Show { name, place, format } => {
             place.objects(Volume::KIND).show(&name, format).await
         }
+        Order::Update(flags) => settings::update(flags).await,
+        Order::Accept(flags) => settings::accept(flags).await,
         Order::Resize(flags) => resize::run(flags).await,
         Order::Move(flags) => moves::run(flags).await,
         Order::Export(flags) => archives::export(flags).await,
@@ -193,9 +203,9 @@ pub(super) async fn confirm_leaving(
 }
 
 async fn create(new: NewVolume) -> Result<(), Failure> {
-    let NewVolume { name, driver, options, shared, size, labels, place } = new;
+    let NewVolume { name, driver, options, shared, mode, size, labels, place } = new;
     let size = size.map(|it| it.ceil() as u64);
-    let spec = Volume { driver, options: pairs(&options), size, shared };
+    let spec = Volume { driver, options: pairs(&options), size, shared, mode, replaces: None };
     let body = json!({"version": 0, "labels": pairs(&labels), "spec": spec});
     outln!("{} is created", place.objects(Volume::KIND).put(&name, &body).await?.key);
     Ok(())

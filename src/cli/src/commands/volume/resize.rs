@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use meros_draft::units;
+use meros_objects::Spec;
 use meros_objects::kinds::volume::csi::{Resize, ResizeStep};
 use meros_objects::kinds::volume::{Status, Volume};
-use meros_objects::{Object, Spec};
-use meros_sdk::http::StatusCode;
 use serde_json::json;
 
-use crate::commands::objects::{Objects, Place};
+use super::settings::set_in_spec;
+use crate::commands::objects::Place;
 use crate::failure::Failure;
 use crate::output::terminal::escape;
 
@@ -29,7 +29,7 @@ pub(crate) struct Flags {
 
 pub(super) async fn run(Flags { name, size, timeout, place }: Flags) -> Result<(), Failure> {
     let (volumes, size) = (place.objects(Volume::KIND), size.ceil() as u64);
-    let title = set_size(&volumes, &name, size).await?.key.to_string();
+    let title = set_in_spec(&volumes, &name, "size", json!(size)).await?.key.to_string();
     let ended = volumes.until(&name, |it| outcome(&title, &it.volume_status(), size));
     let late = |_| {
         Failure::new(format!("the {title} isn't resized yet")).hint(
@@ -39,24 +39,6 @@ pub(super) async fn run(Flags { name, size, timeout, place }: Flags) -> Result<(
     let outcome = tokio::time::timeout(timeout, ended).await.map_err(late)??;
     outln!("{}", outcome?);
     Ok(())
-}
-
-async fn set_size(volumes: &Objects, name: &str, size: u64) -> Result<Object, Failure> {
-    let mut volume = volumes.get(name).await?;
-    loop {
-        let Object { version, labels, mut spec, .. } = volume;
-        spec["size"] = json!(size);
-        match volumes.put(name, &json!({"version": version, "labels": labels, "spec": spec})).await
-        {
-            // Each claim changes the version.
-            Err(failure) if failure.has_status(StatusCode::CONFLICT) => {
-                volume = Some(volumes.get(name).await?)
-                    .filter(|it| it.version != version)
-                    .ok_or(failure)?;
-            }
-            result => return result,
-        }
-    }
 }
 
 /// `None`: an agent has yet to do its part.

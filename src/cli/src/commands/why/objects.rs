@@ -106,6 +106,10 @@ async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
         } else if kind.name == Volume::KIND.name {
             let status = object.volume_status();
             facts::print([("state", crate::commands::volume::state_of(&status))]);
+            facts::print([(
+                "writers",
+                crate::commands::volume::settings::describe_writers(&status),
+            )]);
             facts::print([("last move", status.move_failure.unwrap_or_default())]);
         } else if [Secret::KIND.name, Config::KIND.name].contains(&kind.name) {
             facts::print([("used by", users(cluster, object).await)]);
