@@ -96,6 +96,13 @@ async fn data_outlasts_its_task_and_its_app_and_is_waited_for() {
     })
     .await;
     check(&meros(removal, &[]).await, 0, &[]);
+    let acceptance = until("the way to start empty", async || {
+        let why = meros("why db", &[]).await.stdout;
+        let command = why.split('`').find_map(|it| it.strip_prefix("meros volume accept "));
+        command.map(|rest| format!("volume accept {rest}")).ok_or(why.clone())
+    })
+    .await;
+    check(&meros(&acceptance, &[]).await, 0, &["which is empty"]);
     prints("x", cat).await;
 
     marathon.stop().await;

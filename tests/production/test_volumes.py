@@ -81,7 +81,9 @@ class Volumes(Hosts):
             meros(one, f"agent remove {two.address} --yes")
             wait_for("the run's failure", lambda: "error:" in one.log("backup"))
             self.member("shop", f"backup restore db pgcopy --to pgdata --replace --agent {three.address}")
+            lost = json.loads(self.member("shop", "volume show pgcopy --json"))["status"]["id"]
             self.member("shop", "volume remove pgcopy")
+            self.member("shop", f"volume accept pgcopy --replaces {lost}")
             self.assertEqual(eventually(one, f"{SQL} 'select sum(id) from orders'").strip(), "50005000")
             self.assertEqual(list(tasks(one, "shop/db").values()), [three.address])
             self.lose_the_masters(re.search(r"recovery key.*\n\n +(\S+)", printed)[1])

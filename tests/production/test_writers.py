@@ -1,0 +1,141 @@
+"""A database has one writer and keeps its volume, on a host of `meros init`. Docker takes part if `dockerd` is installed."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+
+from cluster import MEROS, SETUP, kill, wait_for, wait_until_ready
+from test_setup import Hosts, eventually, meros, tasks
+
+IMAGES = os.environ["MEROS_TEST_IMAGES"]
+FILE = "/var/lib/meros/definition.yaml"
+POSTGRES = {
+    "image": "postgres",
+    "environment": {"POSTGRES_PASSWORD": "secret"},
+    "volumes": ["data:/var/lib/postgresql/data"],
+    "restart": "always",
+    "stop_signal": "SIGINT",
+}
+# Nothing but its files says that this is a database. They are where postgres:18 has them.
+FAKE_DATABASE = "mkdir -p /data/18/docker; touch /data/18/docker/PG_VERSION; echo started >> /data/log; exec sleep 600"
+QUICK = "--stop-grace-period 0s --monitor 0s"
+
+
+class Writers(Hosts):
+    def start(self, *, with_docker: bool) -> None:
+        self.with_docker = with_docker and shutil.which("dockerd") is not None
+        if self.with_docker:
+            self.one.start("daemon", "dockerd --data-root /var/lib/meros/.host/docker")
+            eventually(self.one, f"docker load --input {IMAGES}/busybox.tar")
+        runtimes = "mesos,docker" if self.with_docker else "mesos"
+        flags = f"--agent-flag containerizers={runtimes} --agent-flag docker-registry={IMAGES} --agent-flag userns-remap=200000"
+        self.one.start(SETUP, f"{MEROS} init --foreground {flags}")
+        wait_until_ready(self.one)
+
+    def member(self, line: str) -> str:
+        return self.one.run(f"MEROS_TOKEN={self.token} {MEROS} {line}")
+
+    def fails(self, line: str, text: str, token: str = "") -> str:
+        output = self.one.run(f"! {f'MEROS_TOKEN={token}' if token else ''} {MEROS} {line} 2>&1")
+        self.assertIn(text, output)
+        return output
+
+    def shows(self, command: str, text: str) -> str:
+        def output() -> str | None:
+            found = self.one.run(f"{MEROS} {command} 2>&1 || :")
+            return found if text in found else None
+
+        return wait_for(f"{text!r} in {command}", output)
+
+    def test_a_database_gets_no_second_writer(self) -> None:
+        with self.logs_on_failure():
+            self.start(with_docker=False)
+            meros(self.one, "namespace create shop")
+            self.token = meros(self.one, "token create ann -n shop --policy deployer").strip()
+            self.rename_a_service()
+            self.start_two_at_once_on_an_empty_volume()
+
+    def rename_a_service(self) -> None:
+        def up(service: str, options: str = "") -> None:
+            self.one.run(f"echo '{json.dumps({'services': {service: POSTGRES}, 'volumes': {'data': None}})}' > {FILE}")
+            self.member(f"compose -p shop/pg -f {FILE} up --monitor 0s {options}")
+
+        def sql(service: str, query: str) -> str:
+            return eventually(self.one, f"{MEROS} exec shop/pg/{service} -- psql postgres://postgres:secret@127.0.0.1 -Atc '{query}'")
+
+        up("db")
+        sql("db", "create table orders as select 42")
+        self.assertRaisesRegex(AssertionError, "beside /shop/pg/db, which is no longer in the files", up, "postgres")
+        volume = f"-v {self.member('volume list -q').strip()}:/var/lib/postgresql/data"
+        for line in (
+            "app scale shop/pg/db=2",
+            f"app run --name shop/renamed {volume} postgres:18",
+            f"job run --name shop.repair {volume} --image postgres -- true",
+        ):
+            self.fails(line, "a database (PostgreSQL), and /shop/pg/db writes to it", self.token)
+        self.assertIn("PG_VERSION", self.member(f"job run --name shop.look {volume}:ro --image postgres -- ls /var/lib/postgresql/data"))
+        up("postgres", "--prune")
+        self.assertEqual(sql("postgres", "table orders").strip(), "42")
+
+    def start_two_at_once_on_an_empty_volume(self) -> None:
+        self.member(f"app run --name shop/twins --replicas 2 -v twins:/data --detach {QUICK} busybox sh -c '{FAKE_DATABASE}'")
+        self.shows("status", "it waits for the volume twins: it holds a database (PostgreSQL), and /shop/twins writes to it")
+        self.assertEqual(self.member("exec shop/twins cat /data/log").split(), ["started"])
+        self.member("volume update twins --mode shared")
+        wait_for("the second instance", lambda: len(tasks(self.one, "shop/twins")) == 2)
+        self.member("volume update twins --mode auto")
+        before = tasks(self.one, "shop/twins")
+        kill(self.one, "agent")
+        # As after an upgrade, the next agent reports the writers that it finds, and ends none.
+        self.shows("status", "and so does /shop/twins: stop one of them")
+        self.assertEqual(tasks(self.one, "shop/twins"), before)
+
+    def test_a_volume_keeps_its_mode_and_its_app(self) -> None:
+        with self.logs_on_failure():
+            self.start(with_docker=True)
+            self.keep_one_writer_through_an_agents_restart()
+            self.adopt_an_app_and_a_job()
+
+    def keep_one_writer_through_an_agents_restart(self) -> None:
+        one, job = self.one, "job run -v solo:/data --image busybox -- true"
+        meros(one, "volume create solo --mode single-writer")
+        meros(one, f"app run --name holder -v solo:/data {QUICK} busybox sleep 600")
+        if self.with_docker:
+            self.assertIn("busybox", one.run("docker ps"))
+        kill(one, "agent")
+        self.fails(job, "single-writer, and /holder writes to it")
+        meros(one, "app suspend holder")
+        meros(one, job)
+
+    def adopt_an_app_and_a_job(self) -> None:
+        one = self.one
+        one.run(f"echo hush | {MEROS} secret create word -")
+        script = "echo started >> /data/log; exec sleep 600"
+        meros(one, f"app run --name shop/db -v data:/data --secret word {QUICK} busybox sh -c '{script}'")
+        meros(one, "job run --name shop.report -v data:/data:ro --image busybox -- cat /data/log")
+        adopt, before = "namespace create shop --adopt --yes", tasks(one, "shop/db")
+        refusal = self.fails(adopt, "/shop/db, shop.report would lose volumes")
+        self.assertIn("the secret word: create it again", refusal)
+        self.assertEqual(meros(one, "namespace list -q"), "")
+
+        self.fails(f"{adopt} --partly", "namespace shop is created")
+        app = json.loads(meros(one, "app show shop/db --json"))
+        changed = {"id": "/shop/db", "role": "shop", "container": app["container"]}
+        one.run(f"echo '{json.dumps(changed)}' > {FILE}")
+        self.fails(f"app deploy {FILE}", "its volume data is in the namespace default, not in shop")
+        meros(one, "job run shop.report --no-wait")
+        self.shows("why shop.report", "its volume data is in the namespace default, not in shop")
+        self.assertEqual(tasks(one, "shop/db"), before)
+
+        meros(one, "app suspend shop/db")
+        one.run(f"echo hush | {MEROS} secret create word - --namespace shop")
+        copy, accept = re.search(r"the volume data: stop its tasks, run `(.*)`, and then run `(.*)`", refusal).groups()
+        one.run(f"meros() {{ {MEROS} \"$@\"; }}; {copy} && {accept}")
+        self.shows("why shop.report", "succeeded")
+        self.shows("job logs shop.report 2", "started")
+        meros(one, adopt)
+        meros(one, "app scale shop/db=1 --monitor 0s")
+        self.shows("exec shop/db cat /data/log", "started\nstarted\n")
