@@ -174,6 +174,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("meros-sdk", &["meros-placement", "meros-proto", "meros-services"]),
     ("meros-examples", &["meros-proto", "meros-sdk"]),
+    ("meros-outside", &["meros-plugin-api", "meros-proto", "meros-sdk"]),
     (
         "meros-marathon",
         &[

@@ -75,6 +75,13 @@ pub struct RuntimeHost {
     pub networks: Option<Arc<dyn ClusterNetworks>>,
 }
 
+impl RuntimeHost {
+    /// An agent that takes no part in the cluster's networks.
+    pub fn new(instance: impl Into<String>, work_dir: impl Into<PathBuf>) -> Self {
+        Self { instance: instance.into(), work_dir: work_dir.into(), networks: None }
+    }
+}
+
 /// Takes a runtime's events. Never blocks.
 pub type EventSink = Arc<dyn Fn(Event) + Send + Sync>;
 
@@ -227,6 +234,35 @@ pub struct ContainerLaunch {
     pub image_volumes: Option<PathBuf>,
 }
 
+impl ContainerLaunch {
+    /// A container without volumes, limits or variables, for a runtime's tests. They can set its other fields.
+    pub fn new(
+        container: ContainerId,
+        agent: AgentId,
+        framework: FrameworkId,
+        task: TaskId,
+        sandbox: impl Into<PathBuf>,
+    ) -> Self {
+        Self {
+            container,
+            agent,
+            framework,
+            task,
+            command: v1::CommandInfo::default(),
+            info: v1::ContainerInfo::default(),
+            env: Vec::new(),
+            sandbox: sandbox.into(),
+            volumes: Vec::new(),
+            limits: Limits::default(),
+            resources: Vec::new(),
+            user: None,
+            kill_grace: Duration::from_secs(3),
+            is_confined: false,
+            image_volumes: None,
+        }
+    }
+}
+
 /// A directory that outlives the container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PersistentVolume {
@@ -238,6 +274,14 @@ pub struct PersistentVolume {
     pub read_only: bool,
     /// What the runtime has to do about it.
     pub kind: VolumeKind,
+}
+
+impl PersistentVolume {
+    /// A volume of the task's resources that the container may write to.
+    pub fn new(directory: impl Into<PathBuf>, container_path: impl Into<PathBuf>) -> Self {
+        let (directory, container_path) = (directory.into(), container_path.into());
+        Self { directory, container_path, read_only: false, kind: VolumeKind::Agent }
+    }
 }
 
 /// Where a [`PersistentVolume`] comes from.

@@ -1,0 +1,4 @@
+//! Written against release 0.3.0. Frozen.
+
+mod framework;
+mod runtime;
