@@ -9,6 +9,7 @@ use serde::Deserialize;
 const ARROWS: &[(&str, &[&str])] = &[
     ("meros-proto", &[]),
     ("meros-archive", &[]),
+    ("meros-integrity", &[]),
     ("meros-networks", &["meros-proto"]),
     ("meros-agent-network", &["meros-networks", "meros-proto"]),
     (
@@ -21,7 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-usage-link", &[]),
     ("meros-gateway-link", &["meros-usage-link"]),
     ("meros-proxy", &["meros-gateway-link", "meros-usage-link"]),
-    ("meros-gateway", &["meros-gateway-link", "meros-proxy", "meros-runtime"]),
+    ("meros-gateway", &["meros-gateway-link", "meros-integrity", "meros-proxy", "meros-runtime"]),
     ("meros-secrets", &["meros-proto"]),
     ("meros-restic", &["meros-objects"]),
     ("meros-vault", &["meros-plugin-api", "meros-runtime"]),
@@ -30,6 +31,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-agent-services",
         &[
+            "meros-integrity",
             "meros-agent-network",
             "meros-networks",
             "meros-plugin-api",
@@ -124,6 +126,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-master",
         &[
+            "meros-integrity",
             "meros-networks",
             "meros-namespaces",
             "meros-access",
@@ -172,7 +175,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-runtime",
         ],
     ),
-    ("meros-sdk", &["meros-placement", "meros-proto", "meros-services"]),
+    ("meros-sdk", &["meros-integrity", "meros-placement", "meros-proto", "meros-services"]),
     ("meros-examples", &["meros-proto", "meros-sdk"]),
     ("meros-outside", &["meros-plugin-api", "meros-proto", "meros-sdk"]),
     (

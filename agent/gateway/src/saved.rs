@@ -1,4 +1,5 @@
-//! The file from which a gateway serves until it reaches a leader: a line with the format, and one `Update`.
+//! The file from which a gateway serves until it reaches a leader: a line with the format, and one `Update`
+//! with a checksum.
 
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -9,6 +10,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
 use meros_gateway_link::Update;
+use meros_integrity::message;
 use meros_proxy::Proxy;
 use meros_runtime::whole_file;
 use prost::Message as _;
@@ -44,6 +46,7 @@ impl Saved {
     /// An unreadable file doesn't stop the start, since the leader has all that was in it.
     pub(crate) fn load(&self) -> Option<Update> {
         let why = match std::fs::read(&self.path) {
+            Ok(bytes) if message::verify(&bytes).is_err() => "it is damaged".to_owned(),
             Ok(bytes) => match bytes.strip_prefix(HEADER).map(Update::decode) {
                 Some(Ok(update)) => return Some(update),
                 Some(Err(error)) => error.to_string(),
@@ -86,7 +89,8 @@ impl Saved {
         let written = spawn_blocking(move || {
             let _writing = writing;
             let update = Update { challenges: Vec::new(), ..proxy.snapshot() };
-            whole_file::replace(&path, &[HEADER, &update.encode_to_vec()].concat(), 0o600)
+            let bytes = message::with_checksum([HEADER, &update.encode_to_vec()].concat());
+            whole_file::replace(&path, &bytes, 0o600)
         });
         let Ok(Err(error)) = written.await else { return true };
         warn!(path = %self.path.display(), %error, "can't save the routes");

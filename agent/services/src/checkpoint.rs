@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
+use meros_integrity::message;
 use meros_proto::services::Update;
 use meros_runtime::whole_file;
 use prost::Message;
@@ -32,8 +33,9 @@ impl Checkpoint {
     }
 
     pub(crate) fn read(path: &Path) -> Option<Self> {
-        let checkpoint = Self::decode(&*fs::read(path).ok()?)
+        let checkpoint = message::verify(&fs::read(path).ok()?)
             .ok()
+            .and_then(|content| Self::decode(content).ok())
             .filter(|it| (1..=VERSION).contains(&it.version));
         if checkpoint.is_none() {
             warn!(file = %path.display(), "ignoring saved endpoints that are damaged or of a later release");
@@ -42,7 +44,7 @@ impl Checkpoint {
     }
 
     pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
-        whole_file::replace(path, &self.encode_to_vec(), 0o600)
+        whole_file::replace(path, &message::with_checksum(self.encode_to_vec()), 0o600)
     }
 }
 

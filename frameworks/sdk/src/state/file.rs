@@ -3,14 +3,17 @@
 //! The file is a `redb` database, which is copy-on-write, so a crash during a commit leaves the
 //! previous state. Its header contains the format, the kind of state and the writer's version.
 //! Files of another kind or a newer format are rejected. Only one process can open it at a time.
+//!
+//! Checksums are verified when the file is opened, and at each later read from it. After damage every call fails.
 
-use std::fs::{OpenOptions, Permissions};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use meros_integrity::{CheckedDatabase, Damage, OpenError};
 use meros_proto::versions::MEROS_VERSION;
-use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 use super::store::check_keys;
 use super::{Change, Row, StateError, StateStore, Transaction};
@@ -32,7 +35,7 @@ const FORMAT: u16 = 1;
 #[derive(Debug)]
 pub struct File {
     path: PathBuf,
-    database: Database,
+    database: CheckedDatabase,
 }
 
 impl File {
@@ -43,7 +46,8 @@ impl File {
     ///
     /// # Errors
     /// [`StateError::InUse`] if a process has it open, [`StateError::NotOurs`] and
-    /// [`StateError::Format`] for other files, [`StateError::Io`].
+    /// [`StateError::Format`] for other files, [`StateError::Storage`] for a damaged one,
+    /// [`StateError::Io`].
     pub fn open(path: impl Into<PathBuf>, kind: &str) -> Result<Self, StateError> {
         let path = path.into();
         if let Some(folder) = path.parent() {
@@ -53,9 +57,8 @@ impl File {
                 source,
             })?;
         }
-        // If this fails, opening the database does too, and says why.
-        let _ = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
-        let database = Database::create(&path).map_err(|error| not_opened(&path, kind, error))?;
+        let database = CheckedDatabase::open(&path, Database::builder())
+            .map_err(|error| not_opened(&path, kind, error))?;
         let store = Self { path, database };
         store.check_header(kind)?;
         // Earlier releases left the mode to the umask. Some file systems have no permissions.
@@ -118,7 +121,10 @@ impl File {
     }
 
     fn failed(&self, doing: &'static str, error: impl Into<redb::Error>) -> StateError {
-        failed(&self.path, doing, error.into())
+        match self.database.damage() {
+            Some(damage) => damaged(&self.path, doing, damage),
+            None => failed(&self.path, doing, error.into()),
+        }
     }
 }
 
@@ -224,23 +230,27 @@ impl Header {
     }
 }
 
-fn not_opened(path: &Path, kind: &str, error: DatabaseError) -> StateError {
+fn not_opened(path: &Path, kind: &str, error: OpenError) -> StateError {
     match error {
-        DatabaseError::DatabaseAlreadyOpen => StateError::InUse(path.to_owned()),
-        DatabaseError::Storage(redb::StorageError::Corrupted(why)) => {
-            StateError::NotOurs { path: path.to_owned(), kind: kind.to_owned(), why }
-        }
-        DatabaseError::Storage(redb::StorageError::Io(source))
-            if source.kind() == std::io::ErrorKind::InvalidData =>
-        {
-            StateError::NotOurs {
-                path: path.to_owned(),
-                kind: kind.to_owned(),
-                why: "it isn't a database".to_owned(),
-            }
-        }
-        other => failed(path, "open", other.into()),
+        OpenError::InUse => StateError::InUse(path.to_owned()),
+        OpenError::NotADatabase => StateError::NotOurs {
+            path: path.to_owned(),
+            kind: kind.to_owned(),
+            why: error.to_string(),
+        },
+        OpenError::Damaged(damage) => damaged(path, "open", &damage),
+        OpenError::Other(error) => failed(path, "open", *error),
     }
+}
+
+/// [`StateError`] has no variant for this, because programs may match on all of them.
+fn damaged(path: &Path, doing: &'static str, damage: &Damage) -> StateError {
+    let why = format!(
+        "{} is damaged ({damage}): check the disk, and put a copy of the file in its place, or \
+         move it away to start without its state",
+        path.display()
+    );
+    StateError::Storage { doing, why }
 }
 
 fn failed(path: &Path, doing: &'static str, error: redb::Error) -> StateError {
