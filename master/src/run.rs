@@ -30,7 +30,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::admission::Admission;
 use crate::api_tokens::TokenCheck;
@@ -115,10 +115,42 @@ pub fn run(
     Box::pin(async move {
         let work_dir = WorkDir::take(&config.work_dir)?;
         let programs = Host::start(Point::Secrets, config.plugins_dir.as_ref(), work_dir.path());
-        let result = run_role(config, &work_dir, plugins, &programs, shutdown, ready).await;
+        let result = run_and_repair(config, &work_dir, plugins, &programs, shutdown, ready).await;
         programs.stop().await;
         result
     })
+}
+
+/// Starts the role again if it finds damage in its store while it runs, because a start repairs that.
+async fn run_and_repair(
+    mut config: Config,
+    work_dir: &WorkDir,
+    plugins: Plugins,
+    programs: &Host,
+    shutdown: CancellationToken,
+    ready: oneshot::Sender<Bound>,
+) -> Result<(), RunError> {
+    let mut ready = Some(ready);
+    loop {
+        let mut served = None;
+        let on_ready = |bound| {
+            served = Some(bound);
+            // The receiver may have been dropped.
+            let _ = ready.take().map(|ready| ready.send(bound));
+        };
+        let running =
+            run_role(config.clone(), work_dir, plugins.clone(), programs, &shutdown, on_ready);
+        let result = running.await;
+        match (result, served) {
+            (Err(RunError::Store(error @ StoreError::Damaged { .. })), Some(bound))
+                if !shutdown.is_cancelled() =>
+            {
+                error!(%error, "the master starts again, to repair its state store");
+                (config.listen, config.init) = (bound.address, false);
+            }
+            (result, _) => return result,
+        }
+    }
 }
 
 async fn run_role(
@@ -126,8 +158,8 @@ async fn run_role(
     work_dir: &WorkDir,
     plugins: Plugins,
     programs: &Host,
-    shutdown: CancellationToken,
-    ready: oneshot::Sender<Bound>,
+    shutdown: &CancellationToken,
+    on_ready: impl FnOnce(Bound) + Send,
 ) -> Result<(), RunError> {
     let (listener, bound) = server::listen(config.listen).await?;
     let listener = Listener::with_plain(listener, config.plain_address).await?;
@@ -159,7 +191,16 @@ async fn run_role(
         return Err(GuardError::no_certificate().into());
     }
     let renewing = AbortOnDropHandle::new(tokio::spawn(renewer.run(trust)));
-    let (store, mut store_ended) = store::open(work_dir, node.clone(), info, Limits::default())?;
+    let opening = store::open(work_dir, node.clone(), info, Limits::default());
+    let opened = tokio::select! {
+        biased;
+        opened = opening => Some(opened?),
+        () = shutdown.cancelled() => None,
+    };
+    let Some((store, mut store_ended)) = opened else {
+        node.stop().await;
+        return Ok(());
+    };
     let rows = ReservedRows::new(store.clone(), identities.clone());
     let opened = Objects::open(rows.clone(), node.clone()).await;
     let (objects, following) = opened.map_err(|error| RunError::Objects(error.to_string()))?;
@@ -269,11 +310,10 @@ async fn run_role(
     );
     let serving = tokio::spawn(serving);
     info!(address = %bound.address, "the master is up");
-    // The receiver may have been dropped.
-    let _ = ready.send(bound);
+    on_ready(bound);
 
     let result = tokio::select! {
-        result = role.run_until(&shutdown) => result,
+        result = role.run_until(shutdown) => result,
         ended = &mut store_ended => {
             Err(ended.unwrap_or_else(|_| Err(StoreError::Died)).err().unwrap_or(StoreError::Died).into())
         }

@@ -86,6 +86,7 @@ mod yaml_files;
 mod access;
 mod authority;
 mod certificates;
+mod damage;
 mod executors;
 mod extension;
 mod framework;

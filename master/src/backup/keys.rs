@@ -6,7 +6,11 @@ use std::{fs, io};
 use bytes::Bytes;
 use meros_runtime::{private, whole_file};
 
+use crate::secrets::are_keys_intact;
+
 const FOLDER: &str = "keys";
+/// The file with the keys of the secrets.
+const SECRETS: &str = "secrets";
 
 /// The name of each file, followed by its content.
 pub(super) fn read(work_dir: &Path) -> io::Result<Vec<Bytes>> {
@@ -18,7 +22,14 @@ pub(super) fn read(work_dir: &Path) -> io::Result<Vec<Bytes>> {
     for entry in entries {
         let entry = entry?;
         if let Some(name) = entry.file_name().to_str().filter(|name| is_name(name)) {
-            parts.extend([name.to_owned().into(), fs::read(entry.path())?.into()]);
+            let content = fs::read(entry.path())?;
+            if name == SECRETS && !are_keys_intact(&content) {
+                return Err(io::Error::other(format!(
+                    "{} is damaged: `meros secret rotate-key` writes it anew from the master's memory",
+                    entry.path().display()
+                )));
+            }
+            parts.extend([name.to_owned().into(), content.into()]);
         }
     }
     Ok(parts)

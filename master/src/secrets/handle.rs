@@ -66,10 +66,11 @@ pub(crate) fn row_of(Key { kind, namespace, name }: &Key, version: &str) -> Stri
 
 impl Secrets {
     pub(crate) fn open(parts: Parts) -> io::Result<Arc<Self>> {
+        let has_peers = parts.registry.membership().borrow().votes.len() > 1;
         Ok(Arc::new(Self {
             objects: parts.objects,
             rows: parts.rows,
-            keys: Keys::open(parts.keys_file)?,
+            keys: Keys::open(parts.keys_file, has_peers)?,
             peers: Peers::new(parts.registry, parts.identities, parts.address),
             grants: Grants::default(),
             changes: Changes::default(),

@@ -1,9 +1,11 @@
 //! This master's keys, and the encryption of values with AES-256-GCM.
 //!
 //! ```text
-//! the file:  "meros secret keys 1", then a line "ID BASE64" for each key; an id is GENERATION-RANDOM
+//! the file:  "meros secret keys 1", then a line "ID BASE64" for each key; an id is GENERATION-DIGEST
 //! a value:   length of the key's id u8 | id | nonce | ciphertext with tag
 //! ```
+//!
+//! The digest in an id is the key's checksum. Ids of release 0.3.0 have a shorter random number there.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,9 +18,13 @@ use meros_access::random;
 use meros_proto::trust::SecretKey;
 use meros_runtime::{private, whole_file};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
+use ring::digest::{SHA256, digest};
+use tracing::error;
 
 const HEADER: &str = "meros secret keys 1";
 const ID_BYTES_MAX: usize = 64;
+/// The hexadecimal digits of the digest in an id.
+const DIGEST_DIGITS: usize = 32;
 /// What encryption adds to a value at most.
 pub(crate) const SEAL_BYTES_MAX: usize = 1 + ID_BYTES_MAX + NONCE_LEN + MAX_TAG_LEN;
 
@@ -33,19 +39,30 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub(super) fn open(path: PathBuf) -> io::Result<Self> {
-        let all = match fs::read_to_string(&path) {
-            Ok(text) => parse(&text)
+    /// If the master `has_peers`, damaged keys are dropped, so that it fetches them from those.
+    pub(super) fn open(path: PathBuf, has_peers: bool) -> io::Result<Self> {
+        let Parsed { all, damaged_line } = match fs::read(&path) {
+            Ok(bytes) => parse(&bytes)
                 .ok_or_else(|| io::Error::other("it is damaged, or of a later release"))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => All::new(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Parsed::default(),
             Err(error) => return Err(error),
         };
+        if let Some(line) = damaged_line {
+            if !has_peers {
+                return Err(io::Error::other(format!(
+                    "line {line} is damaged, and no other master has its key: restore an encrypted \
+                     backup, or delete the line and lose the secrets that need it"
+                )));
+            }
+            error!(file = %path.display(), line, "a key is damaged; getting it from another master");
+            whole_file::replace(&path, text_of(&all).as_bytes(), 0o600)?;
+        }
         Ok(Self { path: Arc::new(Mutex::new(path)), all: Arc::new(RwLock::new(all)) })
     }
 
     pub(super) fn generate(generation: u64) -> SecretKey {
-        let id = format!("{generation}-{:016x}", u64::from_le_bytes(random()));
-        SecretKey { id, material: random::<32>().to_vec().into() }
+        let material = random::<32>();
+        SecretKey { id: id_of(generation, &material), material: material.to_vec().into() }
     }
 
     pub(super) fn get(&self, id: &str) -> Option<SecretKey> {
@@ -56,8 +73,8 @@ impl Keys {
     /// Returns when they are durable. A known key is never replaced.
     pub(super) async fn add(&self, keys: Vec<SecretKey>) -> io::Result<()> {
         let valid = |key: SecretKey| {
-            generation_of(&key.id)?;
-            Some((key.id, <[u8; 32]>::try_from(&key.material[..]).ok()?))
+            let material = <[u8; 32]>::try_from(&key.material[..]).ok()?;
+            is_id_of(&key.id, &material).then_some((key.id, material))
         };
         let new: Option<All> = keys.into_iter().map(valid).collect();
         let new = new.ok_or_else(|| io::Error::other("a key is invalid"))?;
@@ -125,15 +142,47 @@ fn text_of(all: &All) -> String {
     format!("{HEADER}\n{}", String::from_iter(lines))
 }
 
-fn parse(text: &str) -> Option<All> {
+fn id_of(generation: u64, material: &[u8; 32]) -> String {
+    let digest = digest(&SHA256, &[&generation.to_le_bytes()[..], material].concat());
+    let first = digest.as_ref().first_chunk().expect("SHA-256 has more than 16 bytes");
+    format!("{generation}-{:0DIGEST_DIGITS$x}", u128::from_be_bytes(*first))
+}
+
+fn is_id_of(id: &str, material: &[u8; 32]) -> bool {
+    let has_digest = id.split_once('-').is_some_and(|(_, rest)| rest.len() == DIGEST_DIGITS);
+    generation_of(id).is_some_and(|generation| !has_digest || id == id_of(generation, material))
+}
+
+/// The content of the file.
+#[derive(Default)]
+struct Parsed {
+    all: All,
+    /// The number of the first line whose key is left out.
+    damaged_line: Option<usize>,
+}
+
+/// `None` if the first line is another.
+fn parse(file: &[u8]) -> Option<Parsed> {
+    let text = String::from_utf8_lossy(file);
     let mut lines = text.lines();
     lines.next().filter(|first| *first == HEADER)?;
     let key = |line: &str| {
         let (id, material) = line.split_once(' ')?;
-        generation_of(id)?;
-        Some((id.to_owned(), BASE64_STANDARD.decode(material).ok()?.try_into().ok()?))
+        let material = BASE64_STANDARD.decode(material).ok()?.try_into().ok()?;
+        is_id_of(id, &material).then(|| (id.to_owned(), material))
     };
-    lines.map(key).collect()
+    let mut parsed = Parsed::default();
+    for (number, line) in (2..).zip(lines) {
+        let found = key(line);
+        parsed.damaged_line = parsed.damaged_line.or(found.is_none().then_some(number));
+        parsed.all.extend(found);
+    }
+    Some(parsed)
+}
+
+/// Whether this content of the file has no damage that a start would find.
+pub(crate) fn are_keys_intact(file: &[u8]) -> bool {
+    parse(file).is_some_and(|parsed| parsed.damaged_line.is_none())
 }
 
 #[cfg(test)]
@@ -143,12 +192,12 @@ mod tests {
     #[tokio::test]
     async fn a_value_opens_only_unchanged_in_its_row_and_with_its_key() {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let open = || Keys::open(folder.path().join("keys/secrets")).expect("it is valid");
+        let open = || Keys::open(folder.path().join("keys/secrets"), false).expect("it is valid");
         let key = Keys::generate(1);
         open().add(vec![key.clone()]).await.expect("writable");
         let other = SecretKey { material: vec![0; 32].into(), ..key.clone() };
         let sealed = open().seal(&key.id, "row", b"value").expect("it has the key");
-        open().add(vec![other]).await.expect("it is ignored");
+        open().add(vec![other]).await.expect_err("it doesn't fit its id");
         let keys = open();
         assert_eq!(keys.unseal("row", &sealed).as_deref(), Some(&b"value"[..]));
         assert_eq!(keys.unseal("other", &sealed), None);
@@ -165,9 +214,28 @@ mod tests {
     }
 
     #[test]
+    fn a_damaged_key_is_never_used() {
+        let sample = include_bytes!("../../../tests/formats/0.4.0/secret-keys");
+        assert!(are_keys_intact(sample));
+        for at in 0..sample.len() {
+            let mut changed = sample.to_vec();
+            changed[at] ^= 1;
+            assert!(!are_keys_intact(&changed), "byte {at}");
+        }
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let path = folder.path().join("secrets");
+        fs::write(&path, String::from_utf8_lossy(sample).replace(" AAEC", " BAEC")).expect("room");
+        let error = Keys::open(path.clone(), false).err().expect("it is alone").to_string();
+        assert!(error.starts_with("line 2 is damaged"), "{error}");
+        let keys = Keys::open(path.clone(), true).expect("others have the key");
+        assert!(keys.all.read().expect("no panic").is_empty());
+        assert!(are_keys_intact(&fs::read(path).expect("it is there")));
+    }
+
+    #[test]
     fn the_stored_samples_are_read() {
         let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/formats/0.3.0");
-        let keys = Keys::open(folder.join("secret-keys")).expect("it is valid");
+        let keys = Keys::open(folder.join("secret-keys"), false).expect("it is valid");
         let sealed = fs::read(folder.join("secret-value")).expect("it is there");
         let value = keys.unseal("values/1/secret/default/db/0", &sealed);
         assert_eq!(value.as_deref(), Some(&b"sample"[..]));

@@ -22,6 +22,6 @@ mod volumes;
 
 pub(crate) use delivery::{Delivery, is_private};
 pub(crate) use handle::{Parts, Secrets, row_of};
-pub(crate) use keys::SEAL_BYTES_MAX;
+pub(crate) use keys::{SEAL_BYTES_MAX, are_keys_intact};
 pub(crate) use launches::{LinkGrants, refuse, remove_grants};
 pub(crate) use peers::PeerService;

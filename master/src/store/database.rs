@@ -3,6 +3,9 @@
 //! Writes since the last [`StoreDatabase::sync`] aren't durable: after a crash they are applied
 //! again from the Raft log. So a commit needs one write to the log and none here. The index of the
 //! last applied entry is stored in the same transaction.
+//!
+//! Opening it verifies the checksums of all pages, and each later read from the file is verified too. After damage
+//! every call fails.
 
 use std::fs;
 use std::io;
@@ -11,11 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_integrity::{CheckedDatabase, Damage, OpenError};
 use meros_master_store::{LeaseId, Limits, State, StoredRecord, Write};
 use meros_runtime::whole_file;
 use redb::{
-    Database, DatabaseError, Durability, ReadTransaction, ReadableDatabase, ReadableTable,
-    TableDefinition, WriteTransaction,
+    Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition,
+    WriteTransaction,
 };
 
 use crate::log::raft::StorageError;
@@ -32,7 +36,7 @@ pub(super) type Row = (Option<u32>, Option<u64>);
 
 /// All versions of rows since the last compaction.
 pub(super) const ROWS: TableDefinition<'_, RowKey, Row> = TableDefinition::new("rows");
-/// The values of these versions. Separate, so that a start doesn't read them.
+/// The values of these versions. Separate, so that the index is read without them.
 pub(super) const VALUES: TableDefinition<'_, RowKey, &[u8]> = TableDefinition::new("values");
 /// Namespace and revision → the transaction's ID and the keys that it changed.
 pub(super) const REVISIONS: TableDefinition<'_, (&str, u64), (u128, Vec<&str>)> =
@@ -65,6 +69,16 @@ pub enum StoreError {
     },
     #[error("{} has format {found}, this release reads {FORMAT}: start it with the release that wrote it", .path.display())]
     Format { path: PathBuf, found: u64 },
+    /// The database's content isn't what was written.
+    #[error("{} is damaged: {damage}", .path.display())]
+    Damaged { path: PathBuf, damage: Damage },
+    /// The same on a master that can't repair it.
+    #[error(
+        "{} is damaged ({damage}), and no other master has a copy: check the disk, and restore a \
+         backup with `meros init --restore` or `meros master restore`",
+        .path.display()
+    )]
+    NoCopy { path: PathBuf, damage: Damage },
     #[error(transparent)]
     Member(#[from] StorageError),
     #[error("{}: {error}", .path.display())]
@@ -106,16 +120,16 @@ impl StoreError {
 
 pub(super) struct StoreDatabase {
     path: PathBuf,
-    database: Database,
+    database: CheckedDatabase,
 }
 
 impl StoreDatabase {
     /// Opens the database at `path` or creates it.
     pub(super) fn open(path: &Path) -> Result<Self, StoreError> {
         let mut builder = Database::builder();
-        let opened: Result<Database, DatabaseError> =
-            builder.set_cache_size(CACHE_BYTES).create(path);
-        let database = opened.map_err(|error| database_error(path, "open", error))?;
+        builder.set_cache_size(CACHE_BYTES);
+        let database =
+            CheckedDatabase::open(path, builder).map_err(|error| open_error(path, error))?;
         meros_runtime::private::restrict(path);
         let database = Self { path: path.to_owned(), database };
         database.prepare()?;
@@ -144,7 +158,7 @@ impl StoreDatabase {
             }
             Ok(found)
         };
-        match create_tables().map_err(|error| database_error(&self.path, "open", error))? {
+        match create_tables().map_err(|error| self.error("open", error))? {
             Some(found) if found != FORMAT => {
                 Err(StoreError::Format { path: self.path.clone(), found })
             }
@@ -168,7 +182,7 @@ impl StoreDatabase {
                 None => Ok((state, applied)),
             }
         };
-        read().map_err(|error| database_error(&self.path, "read", error))
+        read().map_err(|error| self.error("read", error))
     }
 
     /// Passes the whole content to `out`, in the order that [`State::recover`] requires. Returns
@@ -208,7 +222,7 @@ impl StoreDatabase {
             let number = |key| Ok::<_, redb::Error>(numbers.get(key)?.map_or(0, |at| at.value()));
             Ok((number(APPLIED)?, number(REVISION)?))
         };
-        read().map_err(|error| database_error(&self.path, "read", error))
+        read().map_err(|error| self.error("read", error))
     }
 
     /// Moves the open database to `path`, replacing the one there.
@@ -238,7 +252,7 @@ impl StoreDatabase {
             }
             Ok(write.commit()?)
         };
-        put().map_err(|error| database_error(&self.path, "write", error))
+        put().map_err(|error| self.error("write", error))
     }
 
     /// Makes all previous writes durable.
@@ -249,12 +263,27 @@ impl StoreDatabase {
             write.set_quick_repair(true);
             Ok(write.commit()?)
         };
-        sync().map_err(|error| database_error(&self.path, "sync", error))
+        sync().map_err(|error| self.error("sync", error))
     }
 
     /// Begins a read transaction.
     pub(super) fn read(&self) -> Result<ReadTransaction, redb::Error> {
         Ok(self.database.begin_read()?)
+    }
+
+    /// Fails if any thread has found damage in the file.
+    pub(super) fn require_undamaged(&self) -> Result<(), StoreError> {
+        let damaged = |damage: &Damage| StoreError::Damaged {
+            path: self.path.clone(),
+            damage: damage.clone(),
+        };
+        self.database.damage().map(damaged).map_or(Ok(()), Err)
+    }
+
+    fn error(&self, doing: &'static str, error: redb::Error) -> StoreError {
+        let failed =
+            || StoreError::Database { path: self.path.clone(), doing, error: Box::new(error) };
+        self.require_undamaged().err().unwrap_or_else(failed)
     }
 }
 
@@ -339,6 +368,12 @@ fn stored_records(
     Ok(namespaces.chain(leases).chain(rows).chain(revisions))
 }
 
-fn database_error(path: &Path, doing: &'static str, error: impl Into<redb::Error>) -> StoreError {
-    StoreError::Database { path: path.to_owned(), doing, error: Box::new(error.into()) }
+fn open_error(path: &Path, error: OpenError) -> StoreError {
+    let path = path.to_owned();
+    match error {
+        OpenError::Damaged(damage) => StoreError::Damaged { path, damage },
+        OpenError::NotADatabase => StoreError::Damaged { path, damage: Damage(error.to_string()) },
+        OpenError::InUse => StoreError::Io { path, error: io::Error::other(error) },
+        OpenError::Other(error) => StoreError::Database { path, doing: "open", error },
+    }
 }

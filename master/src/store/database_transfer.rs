@@ -3,10 +3,13 @@
 //! The sender reads in one transaction while the store continues; the receiver writes to a new file
 //! next to its old database. Neither holds more than a chunk in memory. The transferred database
 //! may include later entries than its snapshot, which the receiver then skips.
+//!
+//! The sender verifies what it reads, TLS protects the chunks, and the receiver's file has checksums of its own.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,7 +21,7 @@ use meros_proto::state::{Piece, piece};
 use prost::Message;
 
 use super::database::StoreDatabase;
-use super::worker::Shared;
+use super::worker::{Shared, WorkerInput};
 use crate::log::raft::{SnapshotReceiver, SnapshotTransfer};
 
 /// The approximate size of a chunk. A large value may exceed it.
@@ -30,6 +33,7 @@ const INCOMPLETE: &str = "arriving";
 pub(super) struct DatabaseTransfer {
     /// Gone once the store has stopped.
     pub(super) shared: Weak<Shared>,
+    pub(super) inputs: Sender<WorkerInput>,
     /// Where received databases are written.
     pub(super) folder: PathBuf,
 }
@@ -66,19 +70,23 @@ impl Drop for TemporaryFile {
 
 impl SnapshotTransfer for DatabaseTransfer {
     fn send(&self, _: &Snapshot, out: &mut dyn FnMut(Bytes) -> io::Result<()>) -> io::Result<()> {
-        export(&self.shared.upgrade().ok_or_else(stopped)?.database(), out)
+        let database = self.shared.upgrade().ok_or_else(stopped)?.database();
+        // The store may have stopped.
+        export(&database, out).inspect_err(|_| drop(self.inputs.send(WorkerInput::ReadFailed)))
     }
 
     fn receive(&self) -> io::Result<Box<dyn SnapshotReceiver>> {
-        let path = self.folder.join(format!("{}.{INCOMPLETE}", uuid::Uuid::new_v4()));
+        Ok(Box::new(ReceivedDatabase::create(&self.folder, self.shared.clone())?))
+    }
+}
+
+impl ReceivedDatabase {
+    /// Creates an empty one in `folder`. [`SnapshotReceiver::end`] passes it to `shared`.
+    pub(super) fn create(folder: &Path, shared: Weak<Shared>) -> io::Result<Self> {
+        let path = folder.join(format!("{}.{INCOMPLETE}", uuid::Uuid::new_v4()));
         let (file, database) =
             (TemporaryFile(path.clone()), StoreDatabase::open(&path).map_err(io::Error::other)?);
-        Ok(Box::new(ReceivedDatabase {
-            database,
-            applied: 0,
-            shared: self.shared.clone(),
-            _file: file,
-        }))
+        Ok(Self { database, applied: 0, shared, _file: file })
     }
 }
 

@@ -135,7 +135,13 @@ impl StoreHandle {
             })?;
             Ok(chunks)
         };
-        tokio::task::spawn_blocking(copy).await?
+        tokio::task::spawn_blocking(copy).await?.inspect_err(|_| self.report_failed_read())
+    }
+
+    /// Has the store stop if its database is damaged.
+    pub(super) fn report_failed_read(&self) {
+        // Fails only if the thread has stopped already.
+        let _ = self.inputs.send(WorkerInput::ReadFailed);
     }
 
     /// The size of this master's replica, as it changes.

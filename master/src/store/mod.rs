@@ -13,7 +13,8 @@
 //! leader's database directly.
 //!
 //! The log is truncated up to where the database is durable. So the database is the only snapshot. A
-//! master that lacks too much of the log receives it row by row ([`database_transfer`]).
+//! master that lacks too much of the log receives it row by row ([`database_transfer`]). So does one
+//! whose database is damaged ([`repair`]).
 
 mod allowance;
 mod database;
@@ -21,6 +22,7 @@ mod database_transfer;
 mod handle;
 mod members;
 mod open;
+mod repair;
 mod replica;
 mod reserved;
 mod revision_notifier;

@@ -7,6 +7,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use bytes::Bytes;
+use meros_integrity::Damage;
 use meros_master_raft::PersistedState;
 use meros_master_store::Limits;
 use meros_proto::raft::Member;
@@ -17,6 +18,7 @@ use tokio::sync::oneshot;
 
 use super::database::{StoreDatabase, StoreError};
 use super::handle::StoreHandle;
+use super::repair::repair;
 use super::replica::Replica;
 use super::state_machine::StoreStateMachine;
 use super::worker::{Shared, StoreWorker, WorkerInput};
@@ -35,9 +37,11 @@ pub(super) type Ended = oneshot::Receiver<Result<(), StoreError>>;
 /// The first start of a single master creates a group of one, with the store of a group whose other
 /// members were lost, if there is one. One of several masters waits for the leader.
 ///
+/// If the database is damaged, this waits until another master has sent a copy.
+///
 /// # Errors
 /// See [`StoreError`].
-pub(crate) fn open(
+pub(crate) async fn open(
     work_dir: &WorkDir,
     registry: Node<Registry>,
     info: MemberInfo,
@@ -50,7 +54,11 @@ pub(crate) fn open(
         private::make_folder(&folder).map_err(StoreError::io(&folder))?;
         if registry.sole_member_term().is_some() {
             let member = Member { id, address: info.address.internal.clone() };
-            begin(&folder, member, &saved.unwrap_or_default(), limits.clone())?;
+            let begun = begin(&folder, member, &saved.unwrap_or_default(), limits.clone());
+            begun.map_err(|error| match error {
+                StoreError::Damaged { path, damage } => StoreError::NoCopy { path, damage },
+                other => other,
+            })?;
         } else {
             let database = folder.join(DATABASE);
             if database.exists() {
@@ -60,7 +68,16 @@ pub(crate) fn open(
             raft::create(&folder, STORE, &PersistedState::joining(id))?;
         }
     }
-    let (handle, ended) = start(&folder, info, limits)?;
+    let (handle, ended) = match start(&folder, info.clone(), limits.clone()) {
+        Err(StoreError::Damaged { path, damage }) => {
+            let saved = raft::saved(&folder, STORE)?.unwrap_or_default();
+            let masters = registry.members().map_err(StoreError::io(&folder))?.all;
+            let masters = masters.into_iter().map(|it| it.member).collect();
+            repair(&path, damage, saved, masters, &info).await?;
+            start(&folder, info, limits)?
+        }
+        started => started?,
+    };
     tokio::spawn(members::follow(registry, handle.node()));
     Ok((handle, ended))
 }
@@ -123,20 +140,26 @@ pub(super) fn start(
     let replica = Replica::open(&database, limits.clone())?;
     let shared = Arc::new(Shared::new(&replica));
     let (inputs, received) = channel();
-    let state_machine = StoreStateMachine::new(inputs.clone(), &shared, database);
-    let (node, group) =
-        Node::start(folder, STORE, info, |snapshot| match replica.applied() >= snapshot.index {
-            true => Ok(state_machine),
-            false => Err(format!(
-                "its database ends at entry {}, its log begins after {}",
-                replica.applied(),
-                snapshot.index
-            )),
-        })?;
+    let state_machine = StoreStateMachine::new(inputs.clone(), &shared, database.clone());
+    let mut gap = None;
+    let started = Node::start(folder, STORE, info, |snapshot| {
+        let (applied, needed) = (replica.applied(), snapshot.index);
+        gap = (applied < needed)
+            .then(|| format!("it ends at entry {applied}, and its log begins after {needed}"));
+        gap.clone().map_or(Ok(state_machine), Err)
+    });
+    if let Some(gap) = gap {
+        return Err(StoreError::Damaged { path: database, damage: Damage(gap) });
+    }
+    let (node, group) = started?;
     let handle = StoreHandle::new(inputs.clone(), node.clone(), Arc::clone(&shared), limits);
     let mut worker = StoreWorker::new(node.clone(), replica, shared);
     // A single master leads already and must answer as soon as this returns.
-    worker.catch_up(&received)?;
+    worker.catch_up(&received).map_err(|error| match error {
+        // The member runs now, so its files can't be repaired any more. The next start does that.
+        StoreError::Damaged { .. } => StoreError::Group(error.to_string()),
+        other => other,
+    })?;
     let (report, mut worker_result) = oneshot::channel();
     let run = move || {
         let result = worker.run(&received);

@@ -277,7 +277,9 @@ pub(super) async fn read_from<T: Send + 'static>(
         ReadError::NotOwner(_) => Status::permission_denied(unread.to_string()),
         ReadError::Database(_) => {
             error!(error = &unread as &dyn std::error::Error, "a read failed");
-            Status::internal(unread.to_string())
+            handle.report_failed_read();
+            // Another master takes over.
+            Status::unavailable(unread.to_string())
         }
     })
 }

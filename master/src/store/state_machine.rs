@@ -64,7 +64,11 @@ impl StateMachine for StoreStateMachine {
 
     fn snapshot_transfer(&self) -> Arc<dyn SnapshotTransfer> {
         let folder = self.database.parent().expect("a file is in a folder").to_owned();
-        Arc::new(DatabaseTransfer { shared: self.shared.clone(), folder })
+        Arc::new(DatabaseTransfer {
+            shared: self.shared.clone(),
+            inputs: self.inputs.clone(),
+            folder,
+        })
     }
 
     fn restore(&mut self, snapshot: &Snapshot) -> Result<(), String> {

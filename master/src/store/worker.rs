@@ -53,6 +53,8 @@ pub(super) enum WorkerInput {
     StatusChanged(RaftStatus),
     /// Another master's database has replaced this one's.
     Replaced(StoreDatabase),
+    /// Another thread couldn't read the database. The store stops if that is because of damage.
+    ReadFailed,
     /// Make everything durable that was committed.
     Sync(SyncSender<()>),
     Stop,
@@ -231,6 +233,7 @@ impl StoreWorker {
                 self.shared.applied.send_replace(self.replica.applied());
                 self.shared.reserved_changed.send_replace(());
             }
+            WorkerInput::ReadFailed => self.replica.database().require_undamaged()?,
             WorkerInput::Sync(done) => {
                 self.replica.sync()?;
                 let _ = done.send(());

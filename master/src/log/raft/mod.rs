@@ -30,6 +30,7 @@ mod snapshot_transfer;
 mod standalone;
 mod state_machine;
 mod storage;
+mod store_copy;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -51,6 +52,7 @@ pub(crate) use snapshot_transfer::{SnapshotReceiver, SnapshotTransfer};
 pub use standalone::StandaloneLog;
 pub(crate) use state_machine::StateMachine;
 pub use storage::StorageError;
+pub(crate) use store_copy::StoreCopy;
 
 /// The folder for all groups, in the work directory.
 const GROUPS: &str = "raft";

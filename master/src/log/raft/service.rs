@@ -30,6 +30,7 @@ use super::inbox::GroupInbox;
 use super::node::{MasterAddress, Node, RaftStatus};
 use super::registry::Registry;
 use super::snapshot_transfer::IncomingSnapshot;
+use super::store_copy::{self, STORE_COPY};
 use super::{REGISTRY, STORE};
 use crate::store::StoreStateMachine;
 
@@ -65,6 +66,13 @@ impl RaftLink for RaftService {
         let mut frames = request.into_inner();
         let first = timeout(HELLO_TIMEOUT, frames.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no Hello came"))??;
+        if let Some(Frame { frame: Some(frame::Frame::Opening(opening)) }) = &first
+            && opening.group == STORE_COPY
+        {
+            let copy = store_copy::send(&self.store, opening.clone())?;
+            let stopping = self.stopping.clone().cancelled_owned();
+            return Ok(Response::new(Box::pin(copy.take_until(stopping))));
+        }
         let (answer, group) = self.handshake(first)?;
         let reading = receive_snapshot(frames, group.inbox());
         let stopping = self.stopping.clone();

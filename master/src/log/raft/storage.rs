@@ -18,14 +18,31 @@ use super::record::LogRecord;
 /// Why a member's files can't be used. Each message is one line for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// A file can't be read, belongs to another group, or is damaged.
+    /// A file can't be read, or belongs to another group.
     #[error(transparent)]
-    File(#[from] OpenError),
+    File(OpenError),
+    /// A checksum is wrong. The member has forgotten votes or entries that the others count on, so it must not
+    /// continue under its id.
+    #[error(
+        "{} is damaged at byte {at} ({why}). With other masters: `meros master remove` this one, \
+         and join it again with an empty work directory. Without: restore a backup",
+        .path.display()
+    )]
+    Damaged { path: PathBuf, at: u64, why: String },
     #[error("{}: {error}", .path.display())]
     Io { path: PathBuf, error: io::Error },
     /// The files contradict each other.
     #[error("{}: {why}; remove this master from the others and let it join anew", .path.display())]
     Inconsistent { path: PathBuf, why: String },
+}
+
+impl From<OpenError> for StorageError {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Corrupt { path, at, why } => Self::Damaged { path, at, why },
+            other => Self::File(other),
+        }
+    }
 }
 
 pub(super) struct MemberStorage {

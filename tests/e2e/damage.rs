@@ -1,0 +1,167 @@
+//! A changed byte on disk is noticed, is never served or copied, and is repaired where there is another copy.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use meros_sdk::state::{Masters, Transaction};
+use rustix::process::Signal;
+
+use crate::cluster::{Role, Roles, subscribed};
+use crate::home::Home;
+use crate::marathon::{deploy, sleeper};
+use crate::masters::{leader, three};
+use crate::process::Process;
+use crate::state::store;
+use crate::wait::until;
+
+const WRITTEN: &str = "sleep 9999";
+const CHANGED: &str = "sleep 1999";
+/// Enough megabytes to have a master truncate its log, so that only its database has them.
+const LARGE_ROWS: usize = 17;
+
+fn count(file: &str, text: &str) -> usize {
+    let bytes = fs::read(file).expect("it is there");
+    String::from_utf8_lossy(&bytes).matches(text).count()
+}
+
+/// Changes one byte of each copy of [`WRITTEN`], in place.
+fn damage(file: &str) {
+    let bytes = fs::read(file).expect("it is there");
+    let writer = File::options().write(true).open(file).expect("it is there");
+    for at in (0..bytes.len()).filter(|at| bytes[*at] == b's') {
+        if bytes[at..].starts_with(WRITTEN.as_bytes()) {
+            writer.write_all_at(CHANGED.as_bytes(), at as u64).expect("it is writable");
+        }
+    }
+    assert_ne!(count(file, CHANGED), 0, "{file} doesn't have the row");
+}
+
+/// Writes more rows with [`WRITTEN`] than a master caches, so that a backup has to read some from the disk.
+async fn exceed_cache(rows: &Masters) {
+    for number in 0..LARGE_ROWS {
+        let value = [WRITTEN.as_bytes(), &vec![0; 1_000_000]].concat();
+        let large = Transaction::new().put(format!("large-{number}"), value);
+        rows.commit(large).await.expect("it is written");
+    }
+}
+
+async fn command(rows: &Masters) -> String {
+    let (row, _) = rows.get("cmd").await.expect("a master answers");
+    String::from_utf8_lossy(&row.expect("it was written").value).into_owned()
+}
+
+#[tokio::test]
+async fn a_master_repairs_its_store_from_the_others() {
+    let home = Home::new();
+    let mut masters = three(&home).await.all;
+    let addresses = Vec::from_iter(masters.iter().map(Role::address));
+    let rows = Masters::new(&addresses, "test", None).expect("addresses");
+    let work_dir = |index: usize| home.join(&format!("master-{}", index + 1));
+    let database = |index| format!("{}/raft/store/rows.redb", work_dir(index));
+    let restart = async |index: usize| {
+        let (_, port) = addresses[index].rsplit_once(':').expect("it has a port");
+        let line = ["master", "--ip", "127.0.0.1", "--port", port, "--work-dir", &work_dir(index)];
+        let mut process = Process::start(&home, &line);
+        process.logs("the master is up").await;
+        Role::listening(process).await
+    };
+    rows.commit(Transaction::new().put("cmd", WRITTEN)).await.expect("it is written");
+
+    // The leader has applied the row, and writes it to its file when it stops.
+    let first = leader(&masters).await;
+    masters[first].process.terminated().await;
+    damage(&database(first));
+    rows.commit(Transaction::new().put("missed", "yes")).await.expect("two are enough");
+    masters[first] = restart(first).await;
+    let log = masters[first].process.stderr();
+    assert!(log.contains("the state store is damaged") && log.contains("is repaired"), "{log}");
+    assert_eq!(count(&database(first), CHANGED), 0);
+    assert_ne!(count(&format!("{}.damaged", database(first)), CHANGED), 0);
+
+    // With its vote, and with what it was sent, two masters are a majority.
+    let other = (first + 1) % 3;
+    masters[other].process.terminated().await;
+    rows.commit(Transaction::new().put("later", "yes")).await.expect("two are enough");
+    assert_eq!(command(&rows).await, WRITTEN);
+    fs::remove_file(database(other)).expect("it is there");
+    masters[other] = restart(other).await;
+    assert_ne!(count(&database(other), WRITTEN), 0);
+
+    // Now while it runs and leads, with the port that it had.
+    exceed_cache(&rows).await;
+    let backup = home.join("backup");
+    let line = ["master", "backup", &backup, "--master", &addresses.join(",")];
+    let back_up = async || {
+        until("a backup", async || {
+            let ended = Process::run(&home, &line).await;
+            if ended.code == Some(0) { Ok(()) } else { Err(ended.stderr) }
+        })
+        .await;
+    };
+    back_up().await;
+    let running = leader(&masters).await;
+    masters[running].process.logs("truncated the log").await;
+    let logged = masters[running].process.stderr().len();
+    damage(&database(running));
+    back_up().await;
+    assert_eq!((count(&backup, WRITTEN), count(&backup, CHANGED)), (1 + LARGE_ROWS, 0));
+    until("the repair", async || {
+        let log = masters[running].process.stderr().split_off(logged);
+        if log.contains("is repaired") && log.contains("is up") { Ok(()) } else { Err(log) }
+    })
+    .await;
+    leader(&masters).await;
+    assert_eq!((count(&database(running), CHANGED), &*command(&rows).await), (0, WRITTEN));
+    for master in &mut masters {
+        assert_eq!(master.process.terminated().await.code, Some(0));
+    }
+}
+
+#[tokio::test]
+async fn a_single_master_stops_and_names_the_remedy() {
+    let home = Home::new();
+    let (work_dir, backup) = (home.join("master"), home.join("backup"));
+    let mut master = Role::start(&home, "master", &["--work-dir", &work_dir]).await;
+    let rows = store(&master.address(), "test");
+    rows.commit(Transaction::new().put("cmd", WRITTEN)).await.expect("it is written");
+    master.stop().await;
+    master = Role::start(&home, "master", &["--work-dir", &work_dir]).await;
+    exceed_cache(&store(&master.address(), "test")).await;
+    let line = ["master", "backup", &backup, "--master", &master.address()];
+    assert_eq!(Process::run(&home, &line).await.code, Some(0));
+    fs::remove_file(&backup).expect("it was written");
+
+    damage(&format!("{work_dir}/raft/store/rows.redb"));
+    let refused = Process::run(&home, &line).await;
+    assert!(refused.code == Some(1) && !Path::new(&backup).exists(), "{refused:?}");
+    let line = ["master", "--ip", "127.0.0.1", "--port", "0", "--work-dir", &work_dir];
+    for (ended, code) in [(master.process.ended().await, 1), (Process::run(&home, &line).await, 3)]
+    {
+        let last = ended.stderr.lines().last().unwrap_or_default();
+        let names_remedy =
+            last.contains("rows.redb is damaged") && last.contains("restore a backup");
+        assert!(ended.code == Some(code) && names_remedy, "{ended:?}");
+    }
+}
+
+#[tokio::test]
+async fn marathon_refuses_a_damaged_file() {
+    let roles = Roles::start(0).await;
+    let mut marathon = roles.marathon().await;
+    subscribed(&roles.master.api).await;
+    let mut app = sleeper("app", 0);
+    app["cmd"] = WRITTEN.into();
+    deploy(&marathon.api, &app).await;
+    marathon.process.signal(Signal::TERM);
+    marathon.process.ended().await;
+
+    let (work_dir, master) = (roles.home.join("marathon"), roles.master.address());
+    damage(&format!("{work_dir}/state.redb"));
+    let line = format!(
+        "marathon --ip 127.0.0.1 --port 0 --state file --master {master} --work-dir {work_dir}"
+    );
+    let ended = Process::run(&roles.home, &Vec::from_iter(line.split(' '))).await;
+    assert!(ended.code == Some(3) && ended.stderr.contains("state.redb is damaged"), "{ended:?}");
+    roles.stop().await;
+}
