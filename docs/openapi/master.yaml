@@ -521,6 +521,7 @@ paths:
       summary: Remove an object
       parameters:
         - {name: version, in: query, schema: {type: integer}, description: Only if it has this version}
+        - {name: force, in: query, schema: {type: boolean}, description: "Also if it is one of the cluster's own, which have `status.system`. The default is true only for the holder of a master's key"}
       responses:
         '204': {description: Removed}
         default: {$ref: '#/components/responses/Error'}

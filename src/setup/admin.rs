@@ -133,7 +133,7 @@ impl Admin {
     }
 
     pub(super) async fn remove_token(&self, name: &str) -> Result<(), Failure> {
-        match self.api.call(Method::DELETE, &format!("{TOKENS}/{name}"), None).await {
+        match self.api.call(Method::DELETE, &format!("{TOKENS}/{name}?force=true"), None).await {
             Err(failure) if !failure.has_status(StatusCode::NOT_FOUND) => Err(failure),
             _ => Ok(()),
         }

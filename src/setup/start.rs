@@ -491,7 +491,7 @@ fn own_address(framework: &Settings) -> Result<IpAddr, Failure> {
     Ok(role::route_address(&Vec::from_iter(masters.split(',').map(str::to_owned))))
 }
 
-/// Each host has its own tokens, which it revokes when it leaves.
+/// Each host has its own tokens, which it revokes when it leaves. The masters recognize them by this name.
 fn token_name(holder: &str, address: IpAddr) -> String {
     format!("{holder}-{address}").replace(['.', ':'], "-").trim_end_matches('-').to_owned()
 }

@@ -2,12 +2,16 @@
 
 use std::io;
 
+use meros_access::api_token;
 use meros_runtime::server::ListenError;
-use meros_sdk::driver::AddressError;
+use meros_sdk::driver::{AddressError, Credential};
 use meros_sdk::state::StateError;
 
 use crate::scheduler::SchedulerError;
 use crate::store::{self, SchemaError};
+
+/// How the store and the scheduler API refuse a credential.
+const UNAUTHENTICATED: [&str; 3] = ["say who you are", "wrong credentials", "answered 401"];
 
 /// Why a process could not start, or failed.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +49,29 @@ pub enum RunError {
     /// The master doesn't want this framework any more.
     #[error(transparent)]
     Scheduler(#[from] SchedulerError),
+    /// The masters don't accept the API token that the framework has as its secret.
+    #[error(
+        "{0}. The masters don't accept this framework's token, so it was removed or has expired: \
+         `sudo meros init` on this server creates another, or else `meros token create`"
+    )]
+    TokenRefused(Box<Self>),
+}
+
+impl RunError {
+    /// Names the remedy if the masters have refused `credential`, and that is an API token.
+    pub(crate) fn with_remedy_for(self, credential: Option<&Credential>) -> Self {
+        // The SDK's errors have only the masters' words.
+        let is_unauthenticated = match &self {
+            Self::State(StateError::Refused(why))
+            | Self::Schema(SchemaError::State(StateError::Refused(why)))
+            | Self::Scheduler(SchedulerError::SentAway(why)) => {
+                UNAUTHENTICATED.iter().any(|words| why.contains(words))
+            }
+            _ => false,
+        };
+        let has_token = credential.is_some_and(|it| api_token::in_header(&it.basic()).is_some());
+        if is_unauthenticated && has_token { Self::TokenRefused(Box::new(self)) } else { self }
+    }
 }
 
 /// An error and its causes in one line.

@@ -105,7 +105,7 @@ pub async fn run<F: Framework>(
     };
     http_server.stop().await;
     programs.stop().await;
-    ended
+    ended.map_err(|error| error.with_remedy_for(process.config.credential.as_ref()))
 }
 
 /// Takes part in elections, and leads whenever elected.

@@ -12,10 +12,12 @@ mod handle;
 pub(crate) mod routes;
 mod rows;
 mod space;
+mod system;
 mod transaction;
 
 pub(crate) use controllers::volume::{create as create_volume, delete_copy, delete_on};
 pub(crate) use error::ObjectError;
 pub(crate) use handle::Objects;
 pub(crate) use rows::is_token;
+pub(crate) use system::system_user;
 pub(crate) use transaction::{Transaction, put as put_row};

@@ -162,7 +162,10 @@ impl ObjectRoutes {
                 }
                 let version = request.query.filled("version").map(str::parse).transpose();
                 let invalid = |_| ObjectError::Invalid("'version' must be a number".to_owned());
-                Ok(self.remove(controller, &key, version.map_err(invalid)?).await?)
+                // `meros init` and `leave` of release 0.3.0 have a master's key, and don't know the parameter.
+                let is_set_up = Subject::of(&request.caller) == Some(Subject::key_holder());
+                let is_forced = request.query.flag("force", is_set_up);
+                Ok(self.remove(controller, &key, version.map_err(invalid)?, is_forced).await?)
             }
             _ => Err(Rejection::method("GET, PUT, DELETE", &request.method)),
         }
@@ -270,6 +273,7 @@ impl ObjectRoutes {
         controller: &dyn Controller,
         key: &Key,
         version: Option<u64>,
+        is_forced: bool,
     ) -> Result<Response, ObjectError> {
         controller.prepare_remove(key).await?;
         let change = self.objects.change(|transaction| {
@@ -279,6 +283,9 @@ impl ObjectRoutes {
                 .filter(|it| !it.is_removed())
                 .ok_or_else(|| ObjectError::Missing(key.clone()))?;
             check_version(key, version, old.version)?;
+            if !is_forced {
+                super::system::check_removal(old)?;
+            }
             controller.remove(transaction, old)?;
             match controller.holds_names() {
                 true => drop(transaction.put(Object::held_name(key.clone()))),

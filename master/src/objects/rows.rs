@@ -28,5 +28,7 @@ pub(super) fn encode(object: &Object) -> Vec<u8> {
 }
 
 pub(super) fn decode(value: &[u8], version: u64) -> serde_json::Result<Object> {
-    Ok(Object { version, ..serde_json::from_slice(value)? })
+    let mut object = Object { version, ..serde_json::from_slice(value)? };
+    super::system::mark(&mut object);
+    Ok(object)
 }

@@ -59,6 +59,18 @@ pub fn of_writers(volume: &str, warning: Option<String>) -> Option<Problem> {
     Some(problem("volume", volume, "several writers", warning?))
 }
 
+/// For a framework that is disconnected. `system_tokens` are the names of the cluster's own tokens, which begin
+/// with that of their holder. A cluster that `meros init` hasn't set up has none.
+pub fn of_missing_token(framework: &str, system_tokens: &[String]) -> Option<Problem> {
+    let prefix = format!("{framework}-");
+    let is_missing = matches!(framework, "marathon" | "batch")
+        && !system_tokens.is_empty()
+        && !system_tokens.iter().any(|name| name.starts_with(&prefix));
+    let detail =
+        "the framework has none: `sudo meros init` on its server creates another".to_owned();
+    is_missing.then(|| problem("token", framework, "missing", detail))
+}
+
 pub fn is_troubled_app(state: &str) -> bool {
     matches!(state, "failed" | "failing" | "unhealthy" | "paused" | "waiting")
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use meros_access::Audience;
+use meros_access::{Audience, Subject};
 use meros_sdk::driver::Credential;
 use meros_sdk::http::Streaming;
 use rustix::process::Signal;
@@ -175,4 +175,50 @@ async fn a_token_works_at_once_on_other_masters_and_its_streams_end_with_it() {
     for master in [second, first] {
         master.stop_allowing(&[""]).await;
     }
+}
+
+#[tokio::test]
+async fn the_clusters_own_tokens_are_marked_and_go_only_by_force() {
+    let home = Home::new();
+    let master = start(&home, "master", "master", "--init").await;
+    // As `meros init` of any release creates them.
+    let create = async |name: &str, principal: &str, policy: &str| {
+        let options = format!("--principal {principal} --policy {policy} --expires never");
+        admin(&home, &master, &format!("token create {name}-10-0-0-1 {options}")).await
+    };
+    let token = create("admin", "admin", "cluster-admin").await;
+    let secret = home.write("secret", create("marathon", "marathon", "system-framework").await);
+    create("batch", "batch", "system-framework").await;
+    let more = format!(
+        "--master {} --mesos-authentication-principal marathon --mesos-authentication-secret-file {secret}",
+        master.address()
+    );
+    let line = format!("--work-dir {} --hostname 127.0.0.1 {more}", home.join("marathon"));
+    let mut marathon = Role::start(&home, "marathon", &Vec::from_iter(line.split(' '))).await;
+    marathon.process.logs("subscribed").await;
+
+    assert!(admin(&home, &master, "token ls").await.contains("Marathon on 10.0.0.1"));
+    let bearer = format!("Bearer {token}");
+    let (_, page) = send(&master.api, &bearer, "GET /ui/tokens", "").await;
+    assert!(page.contains("system: Marathon on 10.0.0.1") && !page.contains("DELETE"), "{page}");
+    for credential in [Some(&*token), None] {
+        let ended = run(&home, &master, credential, "token rm marathon-10-0-0-1").await;
+        assert!(ended.code == Some(1) && ended.stderr.contains("use --force"), "{ended:?}");
+    }
+    // Commands of release 0.3.0 send no parameter. Only `init` and `leave` have the master's key.
+    let removal = "DELETE /objects/tokens/batch-10-0-0-1";
+    assert_eq!(send(&master.api, &bearer, removal, "").await.0, 409);
+    let key = assertions(&home, "master").header(Audience::Master, Subject::key_holder());
+    assert_eq!(send(&master.api, &key.expect("there is a key"), removal, "").await.0, 204);
+
+    let ended = run(&home, &master, Some(&token), "token rm marathon-10-0-0-1 --force").await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let ended = marathon.process.ended().await;
+    assert!(ended.stderr.contains("`sudo meros init` on this server"), "{ended:?}");
+    until("the remedy in the status", async || {
+        let status = run(&home, &master, Some(&token), "status").await.stdout;
+        if status.contains("`sudo meros init` on its server") { Ok(()) } else { Err(status) }
+    })
+    .await;
+    master.stop().await;
 }

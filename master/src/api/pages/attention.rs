@@ -13,6 +13,7 @@ use meros_web::{Link, cells, show};
 use super::agents;
 use super::context::Context;
 use crate::api::masters::view;
+use crate::objects::system_user;
 
 /// Of each kind.
 const SHOWN_MAX: usize = 10;
@@ -76,6 +77,9 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
     {
         let id = it.id.as_str();
         add(attention::of_framework(id, &it.spec.name, it.connected), "/ui/framework", Some(id));
+        if !it.connected {
+            add(attention::of_missing_token(&it.spec.name, &system_tokens(cx)), "/ui/tokens", None);
+        }
     }
     for app in &cx.remote.apps {
         add(attention::of_app(app), "/ui/app", None);
@@ -112,6 +116,12 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
         add(Some(problem), "/ui/routes", None);
     }
     all
+}
+
+/// The names of those that the viewer may see.
+fn system_tokens(cx: &Context) -> Vec<String> {
+    let visible = super::objects::visible(cx, "token").into_iter();
+    visible.filter(|it| system_user(it).is_some()).map(|it| it.key.name.clone()).collect()
 }
 
 /// `2014-03-01 23:12 UTC`

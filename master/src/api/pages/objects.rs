@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::context::Context;
 use super::live;
+use crate::objects::system_user;
 
 /// A kind's name, the title of its table, and the path of its page.
 pub(super) type Listed = (&'static str, &'static str, &'static str);
@@ -35,13 +36,17 @@ pub(super) fn list(cx: &Context, section: &'static str) -> Page {
 
 /// Those that the viewer may see and searches for.
 pub(super) fn found(cx: &Context, kind: &str) -> Vec<Arc<Object>> {
+    let mut all = visible(cx, kind);
+    all.retain(|it| cx.search.matches("", &[&it.key.name, &it.key.namespace]));
+    all
+}
+
+/// Those that the viewer may see.
+pub(super) fn visible(cx: &Context, kind: &str) -> Vec<Arc<Object>> {
     let mut all = cx.api.objects().read(|it| {
         Vec::from_iter(it.table.list(kind, None).filter(|it| !it.is_removed()).cloned())
     });
-    all.retain(|it| {
-        cx.search.matches("", &[&it.key.name, &it.key.namespace])
-            && cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored(&it.key))
-    });
+    all.retain(|it| cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored(&it.key)));
     all
 }
 
@@ -70,7 +75,13 @@ fn table(cx: &Context, &(name, title, _): &Listed, section: &str, is_first: bool
             .warn(format!("Remove the {key}? This can't be undone."));
         // The command line says what a namespace still has.
         let may_remove = name != Namespace::KIND.name && cx.may(Action::UpdateObject, stored(key));
-        let mut row = cells![key.name, key.namespace];
+        let may_remove = may_remove && system_user(&object).is_none();
+        let mut row = match system_user(&object) {
+            Some(user) => {
+                cells![show::described(&key.name, &format!("system: {user}")), key.namespace]
+            }
+            None => cells![key.name, key.namespace],
+        };
         row.extend(
             kind.columns.iter().map(|it| cell(document.pointer(it.1).unwrap_or(&Value::Null))),
         );

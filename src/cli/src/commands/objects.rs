@@ -15,6 +15,9 @@ use crate::output::listing::Quiet;
 use crate::output::numbers::age_of;
 use crate::output::table::Table;
 
+/// Names the part of the cluster that uses one of its own objects.
+const SYSTEM_COLUMN: (&str, &str) = ("SYSTEM", "/status/system");
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Place {
     /// Its namespace [default: that of your token, or default]
@@ -62,7 +65,9 @@ impl Objects {
         let shows_namespaces = self.kind.is_namespaced && self.namespace.is_none();
         let namespace = shows_namespaces.then_some(("NAMESPACE", "/namespace"));
         let columns = [("NAME", "/name")].into_iter().chain(namespace);
-        let columns = Vec::from_iter(columns.chain(self.kind.columns.iter().copied()));
+        let has_own = objects.iter().any(|it| it.pointer(SYSTEM_COLUMN.1).is_some());
+        let columns = columns.chain(self.kind.columns.iter().copied());
+        let columns = Vec::from_iter(columns.chain(has_own.then_some(SYSTEM_COLUMN)));
         let mut table = Table::new(&Vec::from_iter(columns.iter().map(|it| it.0).chain(["AGE"])));
         for object in &objects {
             let cells = columns.iter().map(|column| object.pointer(column.1).map(cell));
@@ -144,6 +149,21 @@ impl Objects {
     pub(crate) async fn remove(&self, names: &[String]) -> Result<(), Failure> {
         for name in names {
             self.delete(name).await?;
+            outln!("{} {name} is removed", self.kind.name);
+        }
+        Ok(())
+    }
+
+    /// As [`Objects::remove`], for a kind of which the cluster has objects of its own. Those go only with `force`.
+    pub(crate) async fn remove_guarded(
+        &self,
+        names: &[String],
+        force: bool,
+    ) -> Result<(), Failure> {
+        for name in names {
+            // Without the parameter, the masters take the holder of their key for `meros leave`.
+            let path = with_query(&self.path_of(name)?, &format!("force={force}"));
+            self.master.call(Method::DELETE, &path, None).await?;
             outln!("{} {name} is removed", self.kind.name);
         }
         Ok(())

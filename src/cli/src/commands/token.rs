@@ -51,6 +51,9 @@ pub(crate) enum Order {
         /// Their names
         #[arg(required = true)]
         names: Vec<String>,
+        /// Also remove the cluster's own tokens, which `meros init` and `join` create
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         scope: Scope,
         #[command(flatten)]
@@ -100,7 +103,9 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             );
             Ok(())
         }
-        Order::Remove { names, scope, cluster } => tokens(&cluster, scope).remove(&names).await,
+        Order::Remove { names, force, scope, cluster } => {
+            tokens(&cluster, scope).remove_guarded(&names, force).await
+        }
     }
 }
 

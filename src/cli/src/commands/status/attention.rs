@@ -80,6 +80,7 @@ pub(super) async fn find(
     // Mesos and earlier releases have no networks.
     all.extend(findings.take("networks", Hosts::read(master).await, false).problems(agents));
     all.extend(items(&summary["frameworks"]).filter_map(of_framework));
+    all.extend(missing_tokens(master, &summary).await);
     if let Ok(marathon) = marathon {
         // Members of a namespace may not see them.
         let plugins: Value = marathon.get("/v2/plugins").await.unwrap_or_default();
@@ -150,6 +151,19 @@ fn of_agent(agent: &Agent) -> Option<Problem> {
 
 fn of_framework(it: &Value) -> Option<Problem> {
     attention::of_framework(text(&it["id"]), text(&it["name"]), it["connected"] != false)
+}
+
+/// Only the cluster's admin sees its tokens.
+async fn missing_tokens(master: &Api, summary: &Value) -> Vec<Problem> {
+    let absent =
+        Vec::from_iter(items(&summary["frameworks"]).filter(|it| it["connected"] == false));
+    if absent.is_empty() {
+        return Vec::new();
+    }
+    let tokens: Value = master.get("/objects/tokens?namespace=default").await.unwrap_or_default();
+    let own = items(&tokens).filter(|token| token["status"]["system"].is_string());
+    let names = Vec::from_iter(own.map(|token| text(&token["name"]).to_owned()));
+    absent.iter().filter_map(|it| attention::of_missing_token(text(&it["name"]), &names)).collect()
 }
 
 fn of_plugin(plugin: &Value) -> Option<Problem> {
