@@ -166,7 +166,7 @@ pub(crate) async fn version(
     let app = known_app(api, &view, &request.caller, id)?;
     let spec = Version::parse(version).and_then(|version| view.app_version(&app.id, version));
     let spec = spec.ok_or_else(|| no_version(id, version))?;
-    Ok(Reply::ok(&AppView::new(spec)))
+    Ok(Reply::ok(&AppView::new(spec).without_implied_limits(spec)))
 }
 
 /// 404: there is no such version of the app `id`.

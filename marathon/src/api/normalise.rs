@@ -200,6 +200,7 @@ fn finish(
     }
     let surroundings = Surroundings::of(&base, &mut body, defaults, &mut faults);
     let mut spec = overlay(base, body, &mut faults);
+    super::model::implied_limits::fill_in(&mut spec, existing);
     // Without its container, an app would also seem to lack a command and ports.
     if let Some(Surroundings { container, networking, ports }) = surroundings {
         spec.require_ports &= networking.is_host();
@@ -232,7 +233,9 @@ fn without_deprecated(mut body: AppBody, defaults: &AppDefaults<'_>) -> Result<A
     if let Some(uris) = body.uris.take() {
         // Clients send back what they read, which may be empty.
         let is_empty = body.fetch.as_ref().is_none_or(Vec::is_empty);
-        match (uris.is_empty(), is_empty) {
+        // Marathon 1.4 and earlier show the same files in both fields.
+        let is_repeated = body.fetch.iter().flatten().map(|fetch| &fetch.uri).eq(&uris);
+        match (uris.is_empty() || is_repeated, is_empty) {
             (false, false) => faults.add("/uris", "may not be set in conjunction with fetch"),
             (true, false) => {}
             (_, true) => body.fetch = Some(uris.into_iter().map(fetch::of_uri).collect()),

@@ -81,6 +81,15 @@ for app in client.list_apps(app_id="/shop"):
     assert client.get_app(app.id).version == version, "sending it back changes nothing"
 assert tasks_after(client.rollback_group("/shop", created["version"])) == ["TASK_KILLED"] + ["TASK_RUNNING"] * 2
 assert tasks_after(client.delete_group("/shop")) == []
+
+# The client leaves out an empty list of ports, which then gets Marathon's default. So the service has one.
+web = {"image": "nginx", "expose": [80], "deploy": {"replicas": 0}}
+(FOLDER / "compose.yaml").write_text(json.dumps({"name": "blog", "services": {"web": web}}))
+subprocess.run([os.environ["MEROS"], "compose", "up", "--marathon", MARATHON], cwd=FOLDER, check=True)
+[service] = client.list_apps(app_id="/blog")
+version = service.version
+tasks_after(client.update_app(service.id, service))
+assert client.get_app(service.id).version == version, "a Compose file's service keeps its limits"
 assert client.get_info().name == "marathon"
 assert client.get_metrics()["timers"]
 print("marathon-deploy, mae and marathon-python work")

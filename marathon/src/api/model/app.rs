@@ -179,7 +179,7 @@ pub(crate) fn named_app(at: At<'_>) -> Option<AppBody> {
 pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
     let fields = at.fields()?;
     at.costs(size_of::<AppBody>());
-    let body = AppBody {
+    let mut body = AppBody {
         id: fields.optional("id", ids::in_json),
         cmd: fields.optional("cmd", nonempty_text),
         args: fields.optional("args", list(text)),
@@ -232,6 +232,7 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
             at.warn("/user", warning);
         }
     }
+    super::exported::adapt_strategies(&at, &mut body);
     Some(body)
 }
 

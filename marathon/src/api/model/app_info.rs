@@ -50,7 +50,7 @@ impl<'a> AppInfoView<'a> {
         let failure = embed.last_task_failure.then(|| view.failures.get(&spec.id)).flatten();
         let may_end = (embed.counts || embed.tasks) && spec.may_end();
         Self {
-            app: AppView::new(spec),
+            app: AppView::new(spec).without_implied_limits(spec),
             counts: embed.counts.then(|| CountsView::new(Counts::of(instances()))),
             tasks_completed: may_end.then(|| instances().filter(|it| it.is_complete()).count()),
             tasks_given_up: may_end.then(|| instances().filter(|it| it.has_given_up()).count()),
@@ -77,7 +77,7 @@ impl<'a> AppInfoView<'a> {
     /// Shows `spec` as the answer to its creation: nothing runs yet.
     pub(crate) fn created(spec: &'a RunSpec, deployment: Identified<'a>) -> Self {
         Self {
-            app: AppView::without_version_info(spec),
+            app: AppView::without_version_info(spec).without_implied_limits(spec),
             counts: Some(CountsView::new(Counts::default())),
             tasks_completed: None,
             tasks_given_up: None,

@@ -20,6 +20,7 @@ use super::constraint::ConstraintView;
 use super::container::ContainerView;
 use super::fetch::FetchView;
 use super::health_check::HealthCheckView;
+use super::implied_limits::are_implied;
 use super::network::NetworkView;
 use super::port::PortDefinitionView;
 use super::readiness_check::ReadinessCheckView;
@@ -101,6 +102,11 @@ impl<'a> AppView<'a> {
             version_info: Some(VersionInfoView::new(spec.version_info)),
             ..Self::without_version_info(spec)
         }
+    }
+
+    /// Leaves out what Marathon's clients may not know, and what `spec` has anyway.
+    pub(crate) fn without_implied_limits(self, spec: &RunSpec) -> Self {
+        Self { resource_limits: self.resource_limits.filter(|_| !are_implied(spec)), ..self }
     }
 
     /// Shows `spec` as the answer to its creation: without `versionInfo`.

@@ -86,10 +86,12 @@ pub(super) fn csi(at: At<'_>, read_only: bool) -> Option<NamedVolume> {
 }
 
 /// As in Marathon, one task at a time has such a volume, unless it is shared.
+pub(super) fn is_exclusive(volume: &NamedVolume) -> bool {
+    volume.written.is_some() && volume.options.iter().all(|it| it.key != "shared")
+}
+
 pub(super) fn validate(spec: &RunSpec, faults: &mut Faults) {
-    let is_exclusive =
-        |it: &&NamedVolume| it.written.is_some() && it.options.iter().all(|it| it.key != "shared");
-    let Some(volume) = spec.named_volumes().find(is_exclusive) else { return };
+    let Some(volume) = spec.named_volumes().find(|it| is_exclusive(it)) else { return };
     let why = format!("since the external volume {} isn't shared", volume.name);
     if spec.instances > 1 {
         faults.add("/instances", format!("must be at most 1, {why}"));

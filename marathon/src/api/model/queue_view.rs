@@ -42,7 +42,11 @@ impl<'a> QueueItemView<'a> {
         let until = item.delay.map_or(now, |delay| delay.until);
         let left_millis = until.as_millis().saturating_sub(now.as_millis());
         Self {
-            app: item.app.pod.is_none().then(|| AppView::new(&item.app)),
+            app: item
+                .app
+                .pod
+                .is_none()
+                .then(|| AppView::new(&item.app).without_implied_limits(&item.app)),
             pod: item.app.pod.is_some().then(|| pods::definition::shown(&item.app)),
             count: item.count,
             role: &item.app.role,

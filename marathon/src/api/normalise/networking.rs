@@ -85,14 +85,15 @@ fn take_discovery(body: &mut AppBody, ip_address: IpAddressBody, faults: &mut Fa
         faults.add("/", "cannot specify both an IP address and port");
     }
     let container = body.container.get_or_insert_with(ContainerBody::default);
-    let Some(ports) = ip_address.ports else { return };
+    // Marathon 1.4 and earlier show an empty list for every app with an address.
+    let Some(ports) = ip_address.ports.filter(|ports| !ports.is_empty()) else { return };
     if container.docker.is_some() {
         let message = "ipAddress/discovery is not allowed for Docker containers";
         faults.add("/ipAddress", message);
-    } else if container.port_mappings.is_some() && !ports.is_empty() {
+    } else if container.port_mappings.is_some() {
         let message = "container.portMappings and ipAddress.discovery.ports must not both be set";
         faults.add("/ipAddress/discovery/ports", message);
-    } else if !ports.is_empty() {
+    } else {
         container.port_mappings = Some(ports);
     }
 }

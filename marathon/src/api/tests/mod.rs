@@ -3,6 +3,7 @@
 mod bodies;
 mod containers;
 mod events;
+mod exports;
 mod health;
 mod rules;
 mod views;

@@ -3,6 +3,7 @@
 use meros_draft::resources::{self, CPUS, Limit, MEMORY_MIB};
 use meros_draft::units::{cpus, mebibytes};
 use meros_draft::{Draft, has_persistent_volume};
+use meros_proto::labels::COMPOSE_SERVICE;
 
 use crate::failure::Failure;
 
@@ -77,7 +78,11 @@ impl Amount {
         let named = self.given.iter().filter(|(_, amount)| amount.is_some());
         let option = Vec::from_iter(named.map(|(option, _)| *option)).join(" and ");
         let before = draft.get(self.field).as_f64().unwrap_or(self.default);
-        let limit_before = Limit::read(draft, self.field);
+        let limit_before = match Limit::read(draft, self.field) {
+            // Marathon doesn't show the default of a Compose file's service.
+            Limit::Default if draft.get("labels")[COMPOSE_SERVICE].is_string() => Limit::Unlimited,
+            limit => limit,
+        };
         let (reservation, limit) = match self.given.map(|(_, amount)| amount) {
             [None, None, None] => return Ok(()),
             [Some(_), Some(_), Some(_)] => {
