@@ -271,3 +271,35 @@ async fn a_service_that_fails_again_keeps_no_change_from_the_others() {
     running(&project.dev.marathon, "shop/bad", 1).await;
     project.dev.stop().await;
 }
+
+#[tokio::test]
+async fn marathons_address_is_enough_for_volumes_and_jobs() {
+    let home = Home::new();
+    let no_docker = format!("unix://{}", home.join("no.sock"));
+    let project = Project::start(home, &no_docker).await;
+    let (home, marathon) = (&project.dev.home, project.dev.marathon.address.to_string());
+    let db = json!({"image": "busybox", "volumes": ["data:/data"], "deploy": {"replicas": 0}});
+    let once = json!({"image": "busybox", "deploy": {"mode": "replicated-job"}});
+    let up = async |services: Value, more: &[&str]| {
+        let file = json!({"name": "shop", "services": services, "volumes": {"data": {}}});
+        home.write("compose.yaml", file);
+        let ended =
+            Process::run(home, &[&["compose", "up", "--marathon", &marathon], more].concat()).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        ended
+    };
+    let planned = up(json!({"db": db, "once": once}), &["--dry-run"]).await;
+    assert!(
+        planned.stdout.contains("shop.once") && !planned.stderr.contains("master"),
+        "{planned:?}"
+    );
+
+    // A user may have no way to the masters.
+    let warned =
+        up(json!({"db": db}), &["--master", "127.0.0.1:0", "--batch", "127.0.0.1:0"]).await;
+    assert!(warned.stderr.contains("no agent is searched for Docker volumes"), "{warned:?}");
+    let listed = &project.dev.marathon.get("/v2/apps").await["apps"][0];
+    assert_eq!((&listed["id"], &listed["resourceLimits"]), (&json!("/shop/db"), &Value::Null));
+    assert!(up(json!({"db": db}), &[]).await.stdout.contains("no differences"));
+    project.dev.stop().await;
+}

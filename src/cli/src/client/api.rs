@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::credential::{Credential, PASSWORD_VARIABLE as CREDENTIAL, TOKEN_VARIABLE};
 use super::front::Implied;
+use super::learned::MastersOfMarathon;
 use super::servers::{Request, SendError, Servers, is_loopback};
 use crate::failure::Failure;
 use crate::output::terminal::escape;
@@ -29,6 +30,8 @@ pub struct Api {
     audience: Cell<Option<Audience>>,
     /// Set if the masters may stand in for the default address.
     implied: Option<&'static Implied>,
+    /// Set until it is known whether Marathon's masters take the place of the default address.
+    learned: Cell<Option<&'static MastersOfMarathon>>,
     /// Whether the server has said that it forwards to all roles.
     forwards: Cell<bool>,
 }
@@ -153,8 +156,16 @@ impl Api {
                 Role::Batch => Implied::at("batch", address),
                 Role::Master | Role::Agent => None,
             },
+            learned: MastersOfMarathon::instead_of(address)
+                .filter(|_| matches!(role, Role::Master))
+                .into(),
             forwards: Cell::default(),
         }
+    }
+
+    /// Asks the masters at the given address, even if that is only a default.
+    pub(super) fn without_learning(self) -> Self {
+        Self { learned: None.into(), ..self }
     }
 
     /// The URLs at which these masters forward to an agent. `None`: it is to be asked itself.
@@ -168,6 +179,12 @@ impl Api {
     /// The header `Authorization`, anew for each request, because assertions expire. Its audience is known once
     /// the way to the role is.
     async fn authorization(&self) -> Option<String> {
+        if let Some(learned) = self.learned.get() {
+            let urls = Box::pin(learned.urls()).await;
+            if let Some((urls, _)) = urls.zip(self.learned.take()) {
+                self.servers.replace(Self::master(urls).servers.bases_below(""));
+            }
+        }
         let is_direct = || self.audience.get() != Some(Audience::Master);
         if let Some(implied) = self.implied.filter(|_| is_direct())
             && let Some(bases) = Box::pin(implied.bases()).await
@@ -357,6 +374,7 @@ impl Api {
                 Err(self.rejected(&answer).hint(match self.audience.get() {
                     _ if answer.text().contains("clocks differ") => "the hosts' clocks must be within 30 s: run an NTP client on each",
                     _ if answer.header(PEER_HEADER).is_some() => "start it with --access cluster",
+                    Some(Audience::Master) if Path::new(CLUSTER_SETTINGS).exists() => "the token is wrong, expired or removed; `meros login` begins a new session, and `sudo meros init` on a server replaces the administrator's token",
                     Some(Audience::Master) => "the token is wrong, expired or removed, or the master lacks --access cluster; `meros login` begins a new session",
                     _ => "only masters take tokens: leave out --marathon and --batch",
                 }))

@@ -12,6 +12,7 @@ use meros_web::front::FORWARDS_HEADER;
 use tokio::sync::OnceCell;
 
 use super::credential::Credential;
+use super::learned::{BatchLocation, MastersOfMarathon};
 use super::servers::{Request, SendError, Servers};
 
 /// Long enough to pass over a silent master.
@@ -24,13 +25,13 @@ pub(crate) struct Implied {
     role: &'static str,
     default: String,
     masters: String,
-    is_forwarded: OnceCell<bool>,
+    bases: OnceCell<Option<Vec<String>>>,
 }
 
 impl Implied {
     pub(crate) fn declare(role: &'static str, default: &str, masters: &str) {
         let (default, masters) = (default.to_owned(), masters.to_owned());
-        let implied = Self { role, default, masters, is_forwarded: OnceCell::new() };
+        let implied = Self { role, default, masters, bases: OnceCell::new() };
         // A command has two of them.
         IMPLIED.lock().unwrap_or_else(PoisonError::into_inner).push(Box::leak(Box::new(implied)));
     }
@@ -40,15 +41,28 @@ impl Implied {
         all.iter().copied().find(|it| it.role == role && it.default == address)
     }
 
-    /// The role's URLs at the masters. `None`: they don't forward to it.
+    /// The role's URLs, usually at the masters. `None`: its default address stays.
     pub(super) async fn bases(&self) -> Option<Vec<String>> {
-        let servers =
-            Servers::new(&self.masters, MASTER_PORT, "/ping", Credential::token().is_some());
-        let bases = servers.bases_below(&format!("/service/{}", self.role));
-        servers.replace(bases);
-        let is_forwarded =
-            self.is_forwarded.get_or_init(|| forwards(&servers, &self.default)).await;
-        is_forwarded.then(|| servers.bases_below(""))
+        self.bases.get_or_init(|| self.find()).await.clone()
+    }
+
+    async fn find(&self) -> Option<Vec<String>> {
+        let learned = match MastersOfMarathon::instead_of(&self.masters) {
+            Some(masters) => masters.urls().await,
+            None => None,
+        };
+        let masters = learned.unwrap_or(&self.masters);
+        let servers = Servers::new(masters, MASTER_PORT, "/ping", Credential::token().is_some());
+        servers.replace(servers.bases_below(&format!("/service/{}", self.role)));
+        if forwards(&servers, &self.default).await {
+            return Some(servers.bases_below(""));
+        }
+        // Marathon was named, so this is the batch framework. Another cluster's may be at its default address.
+        match BatchLocation::ask(learned?).await {
+            BatchLocation::At(url) => Some(vec![url]),
+            BatchLocation::Nowhere => Some(servers.bases_below("")),
+            BatchLocation::Unknown => None,
+        }
     }
 }
 

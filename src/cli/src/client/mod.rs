@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod api;
 pub(crate) mod credential;
 pub(crate) mod front;
+pub(crate) mod learned;
 pub(crate) mod outage;
 pub(crate) mod servers;
 pub(crate) mod session;

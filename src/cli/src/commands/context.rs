@@ -16,6 +16,7 @@ use serde_json::json;
 
 use crate::client::credential::{Credential, SESSION_NAMESPACE};
 use crate::client::front::Implied;
+use crate::client::learned::MastersOfMarathon;
 use crate::failure::{Failure, carry_out};
 use crate::output::format::Format;
 use crate::output::table::Table;
@@ -193,6 +194,7 @@ pub fn apply(
         crate::arguments::argument::<String>(&first, "context").filter(|name| !name.is_empty());
     let Some(name) = named.or(all.current.as_ref()) else {
         declare_implied(&first, &Context::default());
+        declare_masters_of_marathon(&first);
         return Ok(first);
     };
     let context = all.get(name)?;
@@ -228,6 +230,18 @@ fn declare_implied(line: &ArgMatches, context: &Context) {
         {
             Implied::declare(role, default, masters);
         }
+    }
+}
+
+/// Notes that a command on apps was given Marathon's address, but not the masters'.
+fn declare_masters_of_marathon(line: &ArgMatches) {
+    let nouns = ["app", "pod", "group", "apply", "compose", "deployment", "marathon"];
+    if line.subcommand_name().is_some_and(|noun| nouns.contains(&noun))
+        && let Some(default) = crate::arguments::default_used(line, "master")
+        && let Some(marathon) = crate::arguments::argument::<String>(line, "marathon")
+        && crate::arguments::default_used(line, "marathon").is_none()
+    {
+        MastersOfMarathon::declare(default, marathon);
     }
 }
 

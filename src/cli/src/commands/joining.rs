@@ -19,10 +19,8 @@ const SUBJECT: &str = "the cluster's networks";
 ///
 /// With a token or a key the masters must answer. Other users may work with the frameworks alone, and get a warning.
 pub(crate) async fn is_default(master: &str) -> Result<bool, Failure> {
-    let needs_master =
-        matches!(Credential::chosen(), Some(Credential::Token(_) | Credential::Key(_)));
     match has_pool(master).await {
-        Err(failure) if is_closed(&failure) && !needs_master => {
+        Err(failure) if is_closed(&failure) && !needs_master() => {
             errln!(
                 "warning: no master says whether the cluster has networks, so containers get \
                  their agent's bridge: {}",
@@ -32,6 +30,15 @@ pub(crate) async fn is_default(master: &str) -> Result<bool, Failure> {
         }
         answer => answer.map_err(|it| it.about(SUBJECT)),
     }
+}
+
+/// Whether a request has failed because this user works with the frameworks alone, and no master answers or lets them in.
+pub(crate) fn lacks_masters(failure: &Failure) -> bool {
+    (failure.is_unanswered || failure.is_answer() && is_closed(failure)) && !needs_master()
+}
+
+fn needs_master() -> bool {
+    matches!(Credential::chosen(), Some(Credential::Token(_) | Credential::Key(_)))
 }
 
 /// A master of 0.2.0 has no such path.

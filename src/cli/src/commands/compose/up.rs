@@ -23,6 +23,7 @@ use crate::client::streams::Events;
 use crate::cluster::apps::given_up;
 use crate::commands::app::change::{Change, ChangeRequest};
 use crate::commands::app::{apply, collision, removal};
+use crate::commands::joining;
 use crate::failure::Failure;
 use crate::output::terminal::escape;
 
@@ -89,7 +90,18 @@ pub(super) async fn run(
     let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
     let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
-    let volumes = Adoptions::find(&flags.change.cluster.master, &stack, &up.volumes_on).await?;
+    let volumes = match Adoptions::find(&flags.change.cluster.master, &stack, &up.volumes_on).await
+    {
+        Err(failure) if up.volumes_on.is_empty() && joining::lacks_masters(&failure) => {
+            errln!(
+                "warning: without the masters, no agent is searched for Docker volumes of this \
+                 project, so a new service may start on another one: {}",
+                escape(failure.what())
+            );
+            Adoptions::default()
+        }
+        found => found?,
+    };
     let lines = networks.changes().chain(volumes.changes());
     lines.filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
     if !flags.dry_run {
