@@ -24,6 +24,11 @@ impl ToSubscribe {
     }
 }
 
+/// Whether a master has refused a request because it came without TLS.
+pub(super) fn asks_for_tls(status: u16, body: &str) -> bool {
+    status == 400 && body.starts_with("This port speaks TLS only")
+}
+
 /// How to react to the response to another call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ToCall {

@@ -5,7 +5,7 @@ use tracing::{debug, info, warn};
 
 use super::{Attempt, Effect, Machine, Opening, Out, State};
 use crate::driver::address::Address;
-use crate::driver::answer::ToSubscribe;
+use crate::driver::answer::{ToSubscribe, asks_for_tls};
 use crate::driver::event::Event;
 
 /// More consecutive redirects are considered a loop.
@@ -93,7 +93,10 @@ impl Machine {
         out: &mut Out,
     ) {
         let Some(asked) = self.attempts.remove(&attempt) else { return };
-        match ToSubscribe::of(status) {
+        // Masters are converted to TLS one at a time, and before their frameworks. A framework without an id has
+        // never worked, so its address is wrong.
+        let awaits_conversion = self.framework_id.is_some() && asks_for_tls(status, body);
+        match if awaits_conversion { ToSubscribe::Later } else { ToSubscribe::of(status) } {
             ToSubscribe::Redirected => self.redirected(now, &asked, location, out),
             ToSubscribe::Later => {
                 self.unanswered(now, &asked.master, &described(status, body), out);

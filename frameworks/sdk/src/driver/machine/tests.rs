@@ -283,6 +283,19 @@ fn attempts_back_off_to_15_s() {
 }
 
 #[test]
+fn a_known_framework_keeps_asking_masters_that_were_converted_to_tls() {
+    for id in [Some("F"), None] {
+        let mut test = TestMachine::new(&["a:1"], id);
+        let body = "This port speaks TLS only: ask with https://".to_owned();
+        test.send_input(Input::Answered { attempt: 1, status: 400, location: None, body });
+        test.pass(1_500);
+        let asks_again = |effect: &Effect| matches!(effect, Effect::Subscribe { attempt: 2, .. });
+        assert_eq!(test.did.iter().any(asks_again), id.is_some());
+        assert_eq!(test.machine.is_ended(), id.is_none());
+    }
+}
+
+#[test]
 fn a_rejection_by_status_or_event_ends_the_driver() {
     for status in [400, 401, 403, 415] {
         let mut test = TestMachine::new(&["a:1"], None);
