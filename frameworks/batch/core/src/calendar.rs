@@ -5,6 +5,7 @@
 
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+use jiff::civil::DateTime;
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ZonedDateTime};
@@ -15,6 +16,7 @@ use crate::zones::time_zone;
 
 /// The days that are tried for `L-N`. At most four of each month are candidates.
 const DAYS_TRIED_MAX: usize = 400;
+const DAY: Millis = 86_400_000;
 
 #[derive(Debug)]
 pub enum Calendar {
@@ -38,6 +40,8 @@ pub struct Repeat {
     /// Of times, whether they get a run or not. `None`: for ever.
     times: Option<u64>,
     start: ZonedDateTime,
+    /// The start as it was given. It is earlier than `start` shows if the clocks skipped that time.
+    local_start: DateTime,
     /// Zero: only the start.
     period: Span,
 }
@@ -111,13 +115,17 @@ impl Calendar {
         }
     }
 
-    /// `time` in ISO 8601, with the offset that the schedule's zone has then.
+    /// `time` in ISO 8601, with the offset that the schedule's zone has then. A time of an interval that the clocks
+    /// skipped is shown with the offset from before, so that it gives the same times as that interval's start.
     pub fn local_text(&self, time: Millis) -> String {
         let zone = match self {
             Self::Cron(_, zone) => zone,
             Self::Repeat(repeat) => repeat.start.time_zone(),
         };
-        zoned(time, zone).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string().replace("+00:00", "Z")
+        let is_skipped = matches!(self, Self::Repeat(repeat) if repeat.is_skipped(time));
+        let earlier_offset = is_skipped.then(|| zoned(time - DAY, zone).offset());
+        let zone = earlier_offset.map_or_else(|| zone.clone(), TimeZone::fixed);
+        zoned(time, &zone).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string().replace("+00:00", "Z")
     }
 }
 
@@ -157,8 +165,12 @@ impl Repeat {
             "" => None,
             digits => Some(digits.parse().map_err(|_| "the count is no number")?),
         };
-        let start = match start {
-            "" => zoned(added, &zone.unwrap_or(TimeZone::UTC)),
+        let (start, local_start) = match start {
+            "" => {
+                let start = zoned(added, &zone.unwrap_or(TimeZone::UTC));
+                let local_start = start.datetime();
+                (start, local_start)
+            }
             text => start_time(text, zone).ok_or("the start is no date and time since 1970")?,
         };
         let period = match period {
@@ -169,6 +181,7 @@ impl Repeat {
             count,
             times: None,
             start,
+            local_start,
             period: period.ok_or("the period is no ISO 8601 duration")?,
         };
         if repeat.nth(1).is_some_and(|second| second - millis(&repeat.start) < 1_000) {
@@ -187,7 +200,28 @@ impl Repeat {
     }
 
     fn shifted(&self, periods: i64) -> Option<Millis> {
-        Some(millis(&self.start.checked_add(self.period.checked_mul(periods).ok()?).ok()?))
+        let span = self.period.checked_mul(periods).ok()?;
+        let on_day = match self.local_time(periods)? {
+            local if local == self.local_start => self.start.clone(),
+            local => self.start.time_zone().to_zoned_datetime(local).ok()?,
+        };
+        Some(millis(&on_day.checked_add(span.years(0).months(0).weeks(0).days(0)).ok()?))
+    }
+
+    /// The local time after only the days, weeks, months and years of that many periods. Clocks may skip it.
+    fn local_time(&self, periods: i64) -> Option<DateTime> {
+        let span = self.period.checked_mul(periods).ok()?;
+        let span = span.hours(0).minutes(0).seconds(0);
+        self.local_start.checked_add(span.milliseconds(0).microseconds(0).nanoseconds(0)).ok()
+    }
+
+    /// Whether `time` stands for a local time that the clocks skipped, in an interval of whole days.
+    fn is_skipped(&self, time: Millis) -> bool {
+        let has_whole_days = self.period.years(0).months(0).weeks(0).days(0).is_zero();
+        let shown = zoned(time, self.start.time_zone()).datetime();
+        has_whole_days
+            && shown.time() != self.local_start.time()
+            && self.nth(self.count_until(time) - 1) == Some(time)
     }
 
     /// The number of times up to and including `time`, by binary search.
@@ -209,13 +243,13 @@ impl Repeat {
     }
 }
 
-/// A named zone replaces the text's offset, and the time of day stays, as in Chronos.
-fn start_time(text: &str, zone: Option<TimeZone>) -> Option<ZonedDateTime> {
+/// A named zone replaces the text's offset, and the time of day stays, as in Chronos. Also returns that local time.
+fn start_time(text: &str, zone: Option<TimeZone>) -> Option<(ZonedDateTime, DateTime)> {
     let text = with_two_digits(text);
     let pieces = Pieces::parse(&text).ok()?;
     let zone = zone.or(pieces.to_numeric_offset().map(TimeZone::fixed)).unwrap_or(TimeZone::UTC);
     let start = pieces.date().to_datetime(pieces.time().unwrap_or_default());
-    zone.to_zoned_datetime(start).ok().filter(|start| start.year() >= 1970)
+    Some((zone.to_zoned_datetime(start).ok().filter(|start| start.year() >= 1970)?, start))
 }
 
 /// Chronos also took `2030-1-5T2:00:00Z`.

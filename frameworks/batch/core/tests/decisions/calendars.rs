@@ -26,6 +26,29 @@ fn at(time: Millis) -> Timestamp {
 }
 
 #[test]
+fn a_start_that_the_clocks_skip_delays_only_that_day() {
+    let times = |text: &str, count| {
+        let calendar = calendar(text, "Europe/Berlin", Native).unwrap();
+        let all = std::iter::successors(calendar.first(START), |time| calendar.after(*time));
+        Vec::from_iter(all.take(count).map(|time| (iso_text(time), calendar.local_text(time))))
+    };
+    for (period, second) in [
+        ("P1D", "2024-04-01T02:30:00.000+02:00"),
+        ("P1W", "2024-04-07T02:30:00.000+02:00"),
+        ("P1M", "2024-04-30T02:30:00.000+02:00"),
+        ("P1DT1H", "2024-04-01T03:30:00.000+02:00"),
+        ("PT24H", "2024-04-01T03:30:00.000+02:00"),
+    ] {
+        let found = times(&format!("R/2024-03-31T02:30:00/{period}"), 2);
+        assert_eq!((&*found[0].0, &*found[1].1), ("2024-03-31T01:30:00.000Z", second), "{period}");
+    }
+    // Chronos's clients send back the schedule that they have read, which begins at its next time.
+    let original = times("R/2024-03-30T02:30:00/P1D", 4);
+    assert_eq!(original[1].1, "2024-03-31T02:30:00.000+01:00");
+    assert_eq!(times(&format!("R/{}/P1D", original[1].1), 3), original[1..]);
+}
+
+#[test]
 fn examples_give_the_expected_next_time() {
     for (text, zone, dialect, after, next) in [
         ("55 23 * * *", "Europe/Rome", Metronome, "2019-03-30T22:55Z", "2019-03-31T21:55"),
