@@ -20,6 +20,9 @@ use super::paths;
 use crate::executor::id::executor_of;
 use crate::mailbox::Mailbox;
 
+/// A task that has filled one file may soon fill the next.
+const PAUSE_AFTER_ROTATION: Duration = Duration::from_secs(1);
+
 /// When tasks' output is rotated.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[group(id = "task-logs")]
@@ -36,16 +39,19 @@ pub struct Flags {
 
 pub(crate) async fn run(flags: Flags, interval: Duration, work_dir: PathBuf, inbox: Mailbox) {
     let Some(bytes_max) = flags.container_log_max_size else { return };
+    let mut pause = interval;
     while let Some(files) = view(&inbox).await.map(|view| files(&work_dir, &view)) {
         let rotate_all = move || {
-            for file in files {
-                if let Err(error) = rotate(&file, bytes_max, flags.container_log_max_files) {
-                    debug!(%error, file = %file.display(), "not rotated");
-                }
-            }
+            let rotated = files.iter().filter(|file| {
+                rotate_in_parts(file, bytes_max, flags.container_log_max_files)
+                    .inspect_err(|error| debug!(%error, file = %file.display(), "not rotated"))
+                    .unwrap_or(false)
+            });
+            rotated.count() > 0
         };
-        aside("log rotation", rotate_all).await;
-        tokio::time::sleep(interval).await;
+        let has_rotated = aside("log rotation", rotate_all).await == Some(true);
+        pause = interval.min(if has_rotated { PAUSE_AFTER_ROTATION } else { pause * 2 });
+        tokio::time::sleep(pause).await;
     }
 }
 
@@ -81,11 +87,23 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     }
 }
 
+/// Makes as many files of at most `bytes_max` as the output has filled by now. Returns whether that is any.
+fn rotate_in_parts(path: &Path, bytes_max: u64, files: u8) -> io::Result<bool> {
+    let found = fs::symlink_metadata(path)?;
+    // A sparse file has less to copy than its length says.
+    let filled = found.len().min(found.blocks() * 512 + bytes_max);
+    let parts = filled.saturating_sub(1) / bytes_max.max(found.blksize());
+    let parts = parts.max(u64::from(found.len() > bytes_max));
+    (0..parts).try_for_each(|_| rotate(path, bytes_max, files))?;
+    Ok(parts > 0)
+}
+
 fn rotate(path: &Path, bytes_max: u64, files: u8) -> io::Result<()> {
     let mut log = open(path)?;
     let metadata = log.metadata()?;
     // Only whole blocks can be cut off, and never the last.
-    let length = metadata.len().saturating_sub(1) / metadata.blksize() * metadata.blksize();
+    let part = metadata.len().saturating_sub(1).min(bytes_max.max(metadata.blksize()));
+    let length = part / metadata.blksize() * metadata.blksize();
     if metadata.len() <= bytes_max || length == 0 {
         return Ok(());
     }
@@ -111,12 +129,34 @@ fn rotate(path: &Path, bytes_max: u64, files: u8) -> io::Result<()> {
         let removed = match fallocate(&log, FallocateFlags::COLLAPSE_RANGE, 0, length) {
             Ok(()) => length,
             Err(_) => {
-                let more =
-                    io::copy(&mut (&mut log).take(bytes_max + metadata.blksize()), &mut rotated)?;
+                let rest = metadata.len() - length + bytes_max;
+                let more = io::copy(&mut (&mut log).take(rest), &mut rotated)?;
                 log.set_len(0)?;
                 length + more
             }
         };
         task_output::shift_times(&sandbox, &stream, removed)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_that_has_grown_fast_becomes_several_files_within_the_size() {
+        const SIZE: u64 = 64 << 10;
+        let sandbox = tempfile::tempdir().expect("a temporary directory");
+        let at = |name: &str| sandbox.path().join(name);
+        let output = String::from_iter((100_000..130_000).map(|number| format!("{number}\n")));
+        fs::write(at("probe"), &output).expect("writable");
+        let probe = open(&at("probe")).expect("a file");
+        let can_cut = fallocate(&probe, FallocateFlags::COLLAPSE_RANGE, 0, SIZE).is_ok();
+        fs::write(at("stdout"), &output).expect("writable");
+        assert!(rotate_in_parts(&at("stdout"), SIZE, 5).expect("it is rotated"));
+        let names = ["stdout.3", "stdout.2", "stdout.1", "stdout"];
+        let parts = names.map(|name| fs::read_to_string(at(name)).unwrap_or_default());
+        assert!(parts.concat() == output);
+        assert!(!can_cut || parts.iter().all(|it| it.len() as u64 <= SIZE));
+    }
 }
