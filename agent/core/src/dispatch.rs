@@ -93,6 +93,8 @@ pub struct Agent {
     pub(crate) tasks: BTreeMap<TaskKey, Task>,
     /// Containers of live tasks.
     pub(crate) containers: BTreeMap<ContainerId, TaskKey>,
+    /// Why containers were ended for what they used.
+    pub(crate) evictions: BTreeMap<ContainerId, crate::limits::Eviction>,
     pub(crate) runtimes: Runtimes,
     pub(crate) executors: Executors,
     /// The looks at tasks that run.
@@ -132,6 +134,7 @@ impl Agent {
             frameworks: BTreeMap::new(),
             tasks: BTreeMap::new(),
             containers: BTreeMap::new(),
+            evictions: BTreeMap::new(),
             executors: Executors::default(),
             watches: BTreeMap::new(),
             commands: BTreeMap::new(),
@@ -271,6 +274,7 @@ impl Core for Agent {
             Input::OverDisk { container, used_bytes } => {
                 self.over_disk(now, &container, used_bytes, out);
             }
+            Input::OverLimit(container, eviction) => self.over_limit(now, container, eviction, out),
             Input::Evict(containers) => self.evict(now, &containers, out),
             Input::Stop => self.stop(now, out),
             Input::StopForHost => self.leave(now, Leaving::with_host(), out),

@@ -109,6 +109,8 @@ pub enum Input {
         /// So much is in one of its directories.
         used_bytes: u64,
     },
+    /// An outermost container uses more than it may, or than the host can spare.
+    OverLimit(ContainerId, crate::limits::Eviction),
     /// The tasks of these containers are to end as in a drain, since a volume of theirs moves, or has lost its claim.
     Evict(Vec<ContainerId>),
     /// A request for the state.

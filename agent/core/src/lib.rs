@@ -32,6 +32,8 @@ pub mod operations;
 
 pub mod executors;
 
+pub mod limits;
+
 mod adopt;
 mod clients;
 mod containers;

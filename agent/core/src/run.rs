@@ -77,7 +77,7 @@ impl Agent {
 
     /// Ends a task for good: nothing is reported after `status`.
     pub(crate) fn end(&mut self, now: Now, key: &TaskKey, status: Status, out: &mut Out) {
-        let status = self.as_drained(key, status);
+        let status = self.as_drained(key, self.as_evicted(key, status));
         let uuid = self.fresh_uuid();
         self.end_with(now, key, Update { uuid, status }, out);
     }

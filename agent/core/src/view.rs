@@ -59,6 +59,8 @@ pub struct TaskView {
     pub ending: bool,
     /// Its container's first process, while there is one.
     pub pid: Option<u32>,
+    /// Whether the agent keeps volumes of its image.
+    pub has_image_volumes: bool,
     /// All that was said of it.
     pub updates: Vec<Arc<Update>>,
 }
@@ -72,6 +74,7 @@ impl TaskView {
             launching: matches!(task.phase, Phase::Queued | Phase::Preparing | Phase::Launching),
             ending: matches!(task.phase, Phase::Stopping { .. }),
             pid: task.pid(),
+            has_image_volumes: task.has_image_volumes,
             updates: task.updates.said().to_vec(),
         }
     }

@@ -89,6 +89,13 @@ pub fn processes_max(labels: &[v1::Label]) -> Option<u32> {
     u32::try_from(most.clamp(1, 1 << 22)).ok()
 }
 
+/// Lowers what [`processes_max`] says of a confined task.
+pub fn lower_processes_max(labels: &mut [v1::Label], most: u64) {
+    for label in labels.iter_mut().filter(|it| it.key() == PROCESSES_LABEL) {
+        label.value = Some(label.value().parse().map_or(most, |own| most.min(own)).to_string());
+    }
+}
+
 /// Whether an encoded `TaskInfo` is confined, without decoding it. It is also true if the label's name occurs elsewhere.
 pub fn may_be_confined(task: &[u8]) -> bool {
     task.windows(CONFINED_LABEL.len()).any(|it| it == CONFINED_LABEL.as_bytes())

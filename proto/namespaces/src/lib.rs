@@ -9,15 +9,17 @@ mod spec;
 mod confinement;
 mod container;
 mod judge;
+mod memory;
 mod names;
 mod networks;
 mod options;
 
 pub use confinement::{
-    Abilities, CONFINED_LABEL, CONFINES, MAPS_ROOT, is_confined, is_host_local, may_be_confined,
-    processes_max,
+    Abilities, CONFINED_LABEL, CONFINES, MAPS_ROOT, is_confined, is_host_local,
+    lower_processes_max, may_be_confined, processes_max,
 };
 pub use judge::{Rules, Violation};
+pub use memory::{Burst, memory_victims};
 pub use names::{exact_name, framework_name, of_name};
 pub use networks::{CLUSTER_NETWORK, may_join_host_network, may_name_cluster_network, of_task};
 pub use spec::{Amounts, Limit, Namespace, Ports, Privilege};

@@ -162,6 +162,31 @@ fn who_takes_up_too_much_is_ended_and_told_why_whatever_happens_to_the_agent() {
 }
 
 #[test]
+fn an_evicted_task_fails_with_its_name_and_the_reason() {
+    use meros_agent_core::limits::{Eviction, Exhausted};
+
+    for (resource, reason) in [
+        (Exhausted::Disk, Reason::ContainerLimitationDisk),
+        (Exhausted::Memory, Reason::ContainerLimitationMemory),
+        (Exhausted::Processes, Reason::ContainerLimitation),
+    ] {
+        let mut bench = Bench::registered();
+        let (_, container) = bench.started(task("t"));
+        bench.acknowledge_all();
+        for detail in ["it took too much", "a later reason"] {
+            let eviction = Eviction { resource, detail: detail.to_owned() };
+            bench.tell(Input::OverLimit(container.clone(), eviction));
+        }
+        assert_eq!(bench.kills(), [Duration::ZERO], "once, and at once");
+        bench.exit(&container, Exit::Signal(9));
+        let heard = bench.acknowledge_all();
+        let status = &heard.last().expect("its end").update.status;
+        assert_eq!((status.state, status.reason), (TaskFailed, Some(reason)));
+        assert_eq!(status.message.as_deref(), Some("Task t was evicted: it took too much"));
+    }
+}
+
+#[test]
 fn the_master_is_told_when_nothing_is_started_and_when_there_is_room_again() {
     let mut bench = Bench::fresh();
     bench.begin("boot", Vec::new());
