@@ -9,6 +9,7 @@ mod identity_provider;
 mod keyring;
 mod namespace;
 mod network;
+mod quota_policy;
 mod route;
 mod secret;
 mod secret_claim;
@@ -100,6 +101,7 @@ pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(network::Hosts),
         Box::new(cluster_version::ClusterVersions),
         Box::new(domain::Domains),
+        Box::new(quota_policy::QuotaPolicies),
         Box::new(route::Routes),
         Box::new(certificate::Certificates(Arc::clone(secrets))),
         Box::new(acme::Accounts(Arc::clone(secrets))),

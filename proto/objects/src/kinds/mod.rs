@@ -13,6 +13,7 @@ pub mod network;
 pub mod network_host;
 pub mod network_pool;
 pub mod network_rule;
+pub mod quota_policy;
 pub mod route;
 pub mod secret;
 pub mod secret_claim;
@@ -41,6 +42,7 @@ pub const ALL: &[Kind] = &[
     network_host::NetworkHost::KIND,
     network_pool::NetworkPool::KIND,
     network_rule::NetworkRule::KIND,
+    quota_policy::QuotaPolicy::KIND,
     route::Route::KIND,
     token::Token::KIND,
     user_group::UserGroup::KIND,
