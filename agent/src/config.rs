@@ -25,6 +25,7 @@ pub use crate::flag_value::ConfigError;
 use crate::flag_value::{bad, span, value_or_file};
 use crate::flags::Flags;
 pub use crate::flags::Recover;
+use crate::limits::Limits;
 use crate::networks::DaemonNetworks;
 pub use crate::oversubscription::settings::{
     Settings as OversubscriptionSettings, Source as OversubscriptionSource,
@@ -192,6 +193,7 @@ pub(crate) struct LaunchSettings {
     /// What was prepared for each container.
     pub(crate) additions: AllAdditions,
     pub(crate) image_volumes: ImageVolumes,
+    pub(crate) limits: Limits,
     /// `None`: the agent has no part in the cluster's networks.
     pub(crate) networks: Option<Arc<DaemonNetworks>>,
 }
@@ -330,6 +332,7 @@ impl Config {
             reregistration_timeout: self.executor_reregistration,
             additions: AllAdditions::default(),
             image_volumes: ImageVolumes::default(),
+            limits: Limits::default(),
             networks: None,
             resolver: self.resolver.clone(),
         }

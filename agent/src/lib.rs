@@ -29,6 +29,7 @@ mod work_dir;
 mod api_containers;
 pub mod containerizer;
 pub mod launcher;
+mod limits;
 mod runtimes;
 pub mod sandbox;
 mod transfer;

@@ -33,6 +33,9 @@ pub(crate) const MASTERS: &str = "masters";
 /// The file in it with the last agent's runtimes beside the built-in one.
 pub(crate) const RUNTIMES: &str = "runtimes-v1";
 
+/// The empty file in it that exists while the cluster enforces quotas.
+pub(crate) const ENFORCES_QUOTAS: &str = "enforces-quotas-v1";
+
 /// The file in it with the endpoints for DNS and load balancing.
 pub(crate) const ENDPOINTS: &str = "endpoints";
 

@@ -758,6 +758,48 @@ paths:
                         mem_allocated: {type: number}
                         disk: {type: number}
         default: {$ref: '#/components/responses/Error'}
+  /usage/quotas:
+    get:
+      operationId: getQuotaUsage
+      summary: What the namespaces and volumes that the caller may view use, and who exceeds a limit
+      responses:
+        '200':
+          description: OK. Memory and disk are in MiB
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [enforced, namespaces, volumes, problems]
+                properties:
+                  enforced: {type: boolean}
+                  namespaces:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string}
+                        mem: {type: number}
+                        disk: {type: number}
+                  volumes:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        namespace: {type: string}
+                        name: {type: string}
+                        disk: {type: number}
+                        limit: {type: [number, 'null']}
+                  problems:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string, description: 'An app, a task, a volume, a namespace or an agent'}
+                        state: {type: string, enum: [over limit, evicted, exhausts host, under pressure]}
+                        detail: {type: string}
+                        namespace: {type: string, description: Empty if the caller may not view it}
+                        agent_id: {type: [string, 'null'], description: The agent whose other tasks are in danger}
+        default: {$ref: '#/components/responses/Error'}
   /metrics:
     get:
       operationId: getMetrics

@@ -67,6 +67,8 @@ pub struct Config {
     pub allocation_interval: Duration,
     /// The interval between samples of what tasks use.
     pub usage_interval: Duration,
+    /// Turned on if the cluster has no policy for quotas.
+    pub enforce_quotas: bool,
     /// The interval between pings of an agent.
     pub agent_ping_timeout: Duration,
     /// The number of consecutive missed pings after which an agent is unreachable.
@@ -195,6 +197,7 @@ impl TryFrom<Flags> for Config {
             cluster: flags.cluster,
             allocation_interval: flags.allocation_interval,
             usage_interval: flags.usage_interval,
+            enforce_quotas: flags.enforce_quotas,
             agent_ping_timeout: flags.agent_ping_timeout,
             max_agent_ping_timeouts: flags.max_agent_ping_timeouts,
             agent_reregister_timeout: flags.agent_reregister_timeout,

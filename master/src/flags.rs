@@ -128,6 +128,10 @@ pub struct Flags {
           value_parser = usage_interval)]
     pub usage_interval: Duration,
 
+    /// Enforce limits on what tasks and volumes use, unless `meros quota enforce` has decided that already.
+    #[arg(long, env = "MEROS_ENFORCE_QUOTAS")]
+    pub enforce_quotas: bool,
+
     /// Interval of the pings to each agent. Multiplied by --max-agent-ping-timeouts, it is the time
     /// until a silent agent is unreachable.
     #[arg(long, env = "MEROS_AGENT_PING_TIMEOUT", value_name = "TIME", default_value = "15secs",
@@ -318,6 +322,7 @@ impl Default for Flags {
             cluster: None,
             allocation_interval: Duration::from_secs(1),
             usage_interval: Duration::from_secs(15),
+            enforce_quotas: false,
             agent_ping_timeout: Duration::from_secs(15),
             max_agent_ping_timeouts: 5,
             agent_reregister_timeout: Duration::from_mins(10),

@@ -26,9 +26,12 @@ pub(crate) fn prepare(
 ) -> Result<ContainerLaunch, String> {
     let mut spec = command::launch_spec(host, settings, launch)?;
     settings.image_volumes.hold(&spec)?;
+    settings.limits.admit(&mut spec).map_err(|it| it.to_string())?;
     let docker = spec.info.as_mut().and_then(|it| it.docker.as_mut());
     if let Some((docker, most)) = docker.zip(meros_namespaces::processes_max(&spec.labels)) {
-        // The task's own is lower, and replaces it.
+        // The task's own replaces it, unless that is higher.
+        let is_higher = |it: &v1::Parameter| it.value().parse().is_ok_and(|own: u32| own > most);
+        docker.parameters.retain(|it| it.key() != "pids-limit" || !is_higher(it));
         let limit = v1::Parameter { key: Some("pids-limit".into()), value: Some(most.to_string()) };
         docker.parameters.insert(0, limit);
     }

@@ -43,6 +43,7 @@ use crate::executor::streams::Streams;
 use crate::fetch_ahead::FetchAhead;
 use crate::fetcher::Fetches;
 use crate::health::Checker;
+use crate::limits::Places;
 use crate::link::{Dialling, Link, Masters};
 use crate::log::AgentLog;
 use crate::networks::{Leader, Networks};
@@ -191,6 +192,8 @@ async fn run_role(
         &containerizer,
     ));
     let settings = LaunchSettings { networks: networks.clone(), ..config.launch_settings(socket) };
+    let limits = settings.limits.clone();
+    limits.recover(work_dir.path());
     let settings = Arc::new(settings);
     let agent = RuntimeHost {
         instance: containerizer.instance().to_owned(),
@@ -337,11 +340,17 @@ async fn run_role(
     });
     let deleting = image_volumes.clone().run(config.gc.delay, runtimes.clone());
     upkeep.spawn("image volumes", async |done| _ = done.run_until_cancelled(deleting).await);
-    let meter = Meter::new(containerizer.clone(), runtimes.clone(), work_dir.path().to_owned());
+    let meter = Meter::new(containerizer.clone(), runtimes.clone(), limits.clone());
     let samples = Source::Measured(Box::new(meter));
     let reporting = usage::report(link.registration(), inbox.clone().into(), samples);
     upkeep.spawn("usage", async |done| _ = done.run_until_cancelled(reporting).await);
-    let gc_metrics = upkeep.tend_sandboxes(&config, work_dir.path(), &inbox.clone().into());
+    let places = Places {
+        work_dir: work_dir.path().to_owned(),
+        volumes: Arc::clone(&volumes),
+        image_volumes: image_volumes.clone(),
+        runtimes: runtimes.clone(),
+    };
+    let gc_metrics = upkeep.tend_sandboxes(&config, &limits, places, &inbox.clone().into());
     let link = tokio::spawn(link.run(inbox.clone(), link_done.clone()));
     let api = Api::new(Arc::clone(&host), inbox.clone(), guard, plugins.disabled_endpoints)
         .hearing_over(streams.clone())

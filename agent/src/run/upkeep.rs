@@ -1,15 +1,16 @@
 //! Background tasks that are stopped together.
 
-use std::path::Path;
 use std::sync::Arc;
 
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::background;
 use crate::config::Config;
+use crate::limits::{DiskWatch, Limits, Places, watch_pressure};
 use crate::mailbox::Mailbox;
-use crate::sandbox::{gc, logs, quota};
+use crate::sandbox::{gc, logs};
 
 #[derive(Default)]
 pub(super) struct Upkeep {
@@ -30,16 +31,19 @@ impl Upkeep {
     pub(super) fn tend_sandboxes(
         &mut self,
         config: &Config,
-        work_dir: &Path,
+        limits: &Limits,
+        places: Places,
         core: &Mailbox,
     ) -> Arc<gc::GcMetrics> {
-        let metrics = Arc::default();
+        let (metrics, sweep, work_dir) =
+            (Arc::default(), Arc::new(Notify::new()), &places.work_dir);
         self.spawn("old sandboxes", |done| {
             gc::run(
                 config.gc.clone(),
                 Arc::clone(&metrics),
                 work_dir.to_owned(),
                 core.clone(),
+                Arc::clone(&sweep),
                 done,
             )
         });
@@ -50,9 +54,11 @@ impl Upkeep {
             core.clone(),
         );
         self.spawn("rotation", async |done| _ = done.run_until_cancelled(rotation).await);
-        self.spawn("disk quotas", |done| {
-            quota::run(config.quota.clone(), work_dir.to_owned(), core.clone(), done)
-        });
+        let pressure = watch_pressure(limits.clone(), core.clone());
+        self.spawn("pressure", async |done| _ = done.run_until_cancelled(pressure).await);
+        let (limits, settings, core) = (limits.clone(), config.quota.clone(), core.clone());
+        let counting = DiskWatch { limits, places, settings, sweep, core }.run();
+        self.spawn("disk usage", async |done| _ = done.run_until_cancelled(counting).await);
         metrics
     }
 

@@ -52,8 +52,9 @@ impl Router {
         match self.place(&launch.container, launch.task.needs.runtime) {
             Some(kind) => self.others.order(kind, Order::Launch(Box::new(launch))),
             None => {
-                let spec = command::launch_spec(&self.host, &self.settings, &launch)?;
+                let mut spec = command::launch_spec(&self.host, &self.settings, &launch)?;
                 self.settings.image_volumes.hold(&spec)?;
+                self.settings.limits.admit(&mut spec).map_err(|it| it.to_string())?;
                 self.built_in.launch(spec);
             }
         }

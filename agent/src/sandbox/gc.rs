@@ -15,6 +15,7 @@ use std::{fs, io};
 use meros_agent_core::view::View;
 use meros_proto::spans;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW};
+use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -120,12 +121,13 @@ impl GcMetrics {
     }
 }
 
-/// Deletes the old sandboxes of the agent in `work_dir` until `done`.
+/// Deletes the old sandboxes of the agent in `work_dir` until `done`. It looks early when the disk `is_short`.
 pub(crate) async fn run(
     settings: Settings,
     metrics: Arc<GcMetrics>,
     work_dir: PathBuf,
     inbox: Mailbox,
+    is_short: Arc<Notify>,
     done: CancellationToken,
 ) {
     let all = work_dir.clone();
@@ -134,7 +136,10 @@ pub(crate) async fn run(
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let look = async {
-            looks.tick().await;
+            tokio::select! {
+                _ = looks.tick() => {}
+                () = is_short.notified() => {}
+            }
             let (all, disk) = (work_dir.clone(), work_dir.clone());
             let sandboxes = aside("old sandboxes", move || runs_in(&all)).await?;
             // Asked for after the directories: what was made since isn't among them.

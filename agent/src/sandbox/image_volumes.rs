@@ -105,6 +105,11 @@ impl ImageVolumes {
         lock(&self.folders).held.get(container).is_some_and(|it| it.exists())
     }
 
+    /// The folder that a container has. It exists only if its image has a `VOLUME`.
+    pub(crate) fn folder(&self, container: &ContainerId) -> Option<PathBuf> {
+        lock(&self.folders).held.get(container).cloned()
+    }
+
     /// A container's end is on record.
     pub(crate) fn release(&self, container: &ContainerId) {
         let mut folders = lock(&self.folders);

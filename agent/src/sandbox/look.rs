@@ -14,7 +14,7 @@ use crate::mailbox::Mailbox;
 const STACK_BYTES: usize = 256 << 20;
 
 /// Runs work that may take long on a thread that the agent doesn't wait for when it stops.
-pub(super) async fn aside<T: Send + 'static>(
+pub(crate) async fn aside<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {

@@ -2,7 +2,7 @@
 //!
 //! [`paths`] says where a sandbox lies and makes it; [`place`] finds the one that a path of the `/files`
 //! endpoints leads into, which [`meros_runtime::files`] lists and reads. [`volumes`] are the directories
-//! that outlive sandboxes, [`sizes`] is how much sandboxes hold, [`quota`] how much they may, [`gc`] deletes old ones.
+//! that outlive sandboxes, [`sizes`] is how much sandboxes hold, [`quota`] has the flags that limit it, [`gc`] deletes old ones.
 //! [`logs`] rotates their output, and [`access`] closes them to other users. What the agent
 //! makes in a sandbox it makes through [`directory`], since a task may have put links there.
 

@@ -3,12 +3,13 @@
 //! A sandbox may hold a million files, so sizes are cached. A request for a size that is too old starts a count on a
 //! thread with low priority, and waits for it as long as a usual sandbox takes, and no longer.
 
-use std::collections::{HashMap, HashSet};
-use std::os::unix::fs::MetadataExt;
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
+
+use crate::limits::Walk;
 
 /// A count is good for so long (Mesos: `--container_disk_watch_interval`).
 const GOOD_FOR: Duration = Duration::from_secs(15);
@@ -102,38 +103,21 @@ impl Shared {
 }
 
 /// Gives this thread a low priority.
-pub(super) fn go_slowly() {
+pub(crate) fn go_slowly() {
     let this = Some(rustix::thread::gettid());
     // Where it can't be lowered, it is as high as everything's.
     let _ = rustix::process::setpriority_process(this, NICENESS);
 }
 
-/// What `du -s` prints: blocks that are taken, of a file with several names once, and nothing behind links.
-/// What goes meanwhile, or can't be looked into, isn't counted.
-pub(super) fn size_of(directory: &Path) -> u64 {
-    meros_images::owner::act(|| Ok(count_bytes(directory))).unwrap_or_default()
-}
-
-fn count_bytes(directory: &Path) -> u64 {
-    let (mut blocks, mut linked, mut open) = (0, HashSet::new(), vec![directory.to_owned()]);
-    while let Some(directory) = open.pop() {
-        blocks += fs::symlink_metadata(&directory).map_or(0, |found| found.blocks());
-        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
-            let Ok(metadata) = entry.metadata() else { continue };
-            if metadata.is_dir() {
-                open.push(entry.path());
-            } else if metadata.nlink() == 1 || linked.insert((metadata.dev(), metadata.ino())) {
-                blocks += metadata.blocks();
-            }
-        }
-    }
-    // Whatever the file system's own are, stat(2) counts in these.
-    blocks * 512
+fn size_of(directory: &Path) -> u64 {
+    let size = meros_images::owner::act(|| Ok(Walk::default().step(directory, usize::MAX)));
+    size.ok().flatten().map_or(0, |it| it.bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
     use std::os::unix::fs::symlink;
 
     #[test]

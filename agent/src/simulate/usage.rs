@@ -14,9 +14,9 @@ pub(crate) fn samples(view: &View, salt: u64) -> AgentSamples {
     let running = view.tasks.iter().filter(|it| it.state == TaskState::TaskRunning);
     let tasks = Vec::from_iter(running.map(sample));
     AgentSamples {
-        agent_id: String::new(),
         host_cpus: Some(tasks.iter().fold(0.0, |sum, it| sum + it.cpus())),
         host_memory_mib: Some(tasks.iter().fold(0.0, |sum, it| sum + it.memory_mib)),
         tasks,
+        ..AgentSamples::default()
     }
 }

@@ -24,7 +24,7 @@ fn parse(stat: &str, meminfo: &str) -> Option<Reading> {
 }
 
 /// A number in the line whose first word is `name`.
-pub(super) fn number(text: &str, name: &str, position: usize) -> Option<u64> {
+pub(crate) fn number(text: &str, name: &str, position: usize) -> Option<u64> {
     let numbers = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
     numbers.split_whitespace().nth(position)?.parse().ok()
 }

@@ -1,7 +1,7 @@
 //! Measures containers, and attributes what they use to tasks.
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -17,25 +17,18 @@ use tokio::time::timeout;
 
 use super::{host, working_set};
 use crate::containerizer::Containerizer;
-use crate::executor::id::executor_of;
+use crate::limits::Limits;
 use crate::runtimes::Runtimes;
-use crate::sandbox::paths;
-use crate::sandbox::sizes::Sizes;
 
 /// How long other runtimes have for all their containers.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(5);
 const RUNTIME_CALLS_MAX: usize = 16;
-/// Measuring a sandbox visits all its files.
-const DISK_INTERVAL: Duration = Duration::from_secs(60);
 const MIB: f32 = 1_048_576.0;
 
 pub(crate) struct Meter {
     containerizer: Containerizer,
     runtimes: Runtimes,
-    work_dir: PathBuf,
-    sizes: Sizes,
-    /// The bytes in each sandbox, and when they were counted.
-    disks: HashMap<PathBuf, (u64, Instant)>,
+    pub(super) limits: Limits,
     previous: HashMap<ContainerId, Reading>,
     previous_host: Option<Reading>,
 }
@@ -57,14 +50,17 @@ struct Container<'a> {
 type Containers<'a> = BTreeMap<ContainerId, Container<'a>>;
 
 impl Meter {
-    pub(crate) fn new(containerizer: Containerizer, runtimes: Runtimes, work_dir: PathBuf) -> Self {
-        let (sizes, disks, previous) = Default::default();
-        Self { containerizer, runtimes, work_dir, sizes, disks, previous, previous_host: None }
+    pub(crate) fn new(containerizer: Containerizer, runtimes: Runtimes, limits: Limits) -> Self {
+        Self { containerizer, runtimes, limits, previous: HashMap::new(), previous_host: None }
     }
 
-    pub(super) async fn sample(&mut self, view: &View, salt: u64) -> AgentSamples {
-        let containers = containers(view);
-        let mut disks = self.measure_sandboxes(view, &containers).await;
+    pub(super) async fn sample(&mut self, view: Arc<View>, salt: u64) -> AgentSamples {
+        let (limits, shared) = (self.limits.clone(), Arc::clone(&view));
+        let of_limits = spawn_blocking(move || limits.sample(&shared)).await.unwrap_or_default();
+        let containers = containers(&view);
+        let roots = containers.keys().map(ContainerId::root);
+        let mut disks: HashMap<_, _> =
+            roots.map(|it| (it.clone(), self.limits.disk_of(&it))).collect();
         let readings = self.read(&containers).await;
         let mut tasks = Vec::new();
         for (id, container) in &containers {
@@ -93,7 +89,7 @@ impl Meter {
         let host_cpus = host.and_then(|it| it.cpus_since(self.previous_host.as_ref()));
         (self.previous, self.previous_host) = (readings, host);
         let host_memory_mib = host.map(|it| it.memory_bytes as f32 / MIB);
-        AgentSamples { agent_id: String::new(), tasks, host_cpus, host_memory_mib }
+        AgentSamples { tasks, host_cpus, host_memory_mib, ..of_limits }
     }
 
     async fn read(&self, containers: &Containers<'_>) -> HashMap<ContainerId, Reading> {
@@ -120,33 +116,6 @@ impl Meter {
                 .collect()
         });
         reading.await.unwrap_or_default()
-    }
-
-    /// The bytes in the sandbox of each outermost container.
-    async fn measure_sandboxes(
-        &mut self,
-        view: &View,
-        containers: &Containers<'_>,
-    ) -> HashMap<ContainerId, u64> {
-        let sandboxes = BTreeMap::from_iter(containers.iter().filter_map(|(id, container)| {
-            let (agent, task, root) =
-                (view.agent.as_ref()?, &container.tasks.first()?.spec, id.root());
-            let (framework, executor) = (&task.key.framework, executor_of(task));
-            Some((paths::run_dir(&self.work_dir, agent, framework, &executor, &root), root))
-        }));
-        self.disks.retain(|_, (_, counted)| counted.elapsed() < DISK_INTERVAL);
-        let due =
-            Vec::from_iter(sandboxes.keys().filter(|it| !self.disks.contains_key(*it)).cloned());
-        let sizes = self.sizes.clone();
-        let counting = spawn_blocking(move || {
-            let bytes = sizes.of(&Vec::from_iter(due.iter().map(PathBuf::as_path)));
-            Vec::from_iter(due.into_iter().zip(bytes))
-        });
-        for (sandbox, bytes) in counting.await.unwrap_or_default() {
-            self.disks.extend(bytes.map(|bytes| (sandbox, (bytes, Instant::now()))));
-        }
-        let size = |(sandbox, id)| (id, self.disks.get::<PathBuf>(&sandbox).map_or(0, |it| it.0));
-        sandboxes.into_iter().map(size).collect()
     }
 }
 

@@ -8,5 +8,6 @@ mod stream;
 mod host;
 mod working_set;
 
+pub(crate) use host::number;
 pub(crate) use meter::Meter;
 pub(crate) use stream::{Source, report};

@@ -1,5 +1,6 @@
 //! The `Report` stream, on the connection of the agent's link.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meros_usage_link::sampling_client::SamplingClient;
@@ -11,6 +12,7 @@ use tonic::{Code, Status};
 use tracing::debug;
 
 use super::Meter;
+use crate::limits::Limits;
 use crate::link::Registration;
 use crate::mailbox::Mailbox;
 use crate::sandbox::look;
@@ -25,6 +27,15 @@ pub(crate) enum Source {
     Simulated,
 }
 
+impl Source {
+    fn limits(&self) -> Option<&Limits> {
+        match self {
+            Self::Measured(meter) => Some(&meter.limits),
+            Self::Simulated => None,
+        }
+    }
+}
+
 /// Reports to whichever master the agent is registered with, until its link has ended.
 pub(crate) async fn report(
     mut registration: watch::Receiver<Option<Registration>>,
@@ -33,6 +44,7 @@ pub(crate) async fn report(
 ) {
     loop {
         let current = registration.borrow_and_update().clone();
+        source.limits().into_iter().for_each(Limits::lose_leader);
         let reporting = async {
             if let Some(current) = current {
                 keep_open(&current, &core, &mut source).await;
@@ -56,17 +68,19 @@ async fn keep_open(registration: &Registration, core: &Mailbox, source: &mut Sou
             Err(status) if status.code() == Code::Unimplemented => return,
             ended => debug!(?ended, "the stream of usage samples has ended"),
         }
+        source.limits().into_iter().for_each(Limits::lose_leader);
         pause = PAUSE_MAX.min(pause * 2);
     }
 }
 
 async fn send(to: &Registration, core: &Mailbox, source: &mut Source) -> Result<(), Status> {
     let (queue, queued) = mpsc::channel(1);
-    let first = AgentSamples { agent_id: to.agent.to_string(), ..AgentSamples::default() };
+    let (agent_id, follows_policy) = (to.agent.to_string(), source.limits().is_some());
+    let first = AgentSamples { agent_id, follows_policy, ..AgentSamples::default() };
     queue.try_send(first).expect("the queue is new");
     let mut client = SamplingClient::new(to.channel.clone());
     let mut answers = client.report(ReceiverStream::new(queued)).await?.into_inner();
-    let Some(SamplingSettings { interval_ms, salt }) = answers.message().await? else {
+    let Some(SamplingSettings { interval_ms, salt, .. }) = answers.message().await? else {
         return Ok(());
     };
     let interval = Duration::from_millis(interval_ms.into()).max(INTERVAL_MIN);
@@ -77,14 +91,20 @@ async fn send(to: &Registration, core: &Mailbox, source: &mut Source) -> Result<
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
-            ended = answers.message() => return ended.map(drop),
+            answer = answers.message() => {
+                let Some(SamplingSettings { policy, .. }) = answer? else { return Ok(()) };
+                if let Some((limits, policy)) = source.limits().zip(policy) {
+                    limits.follow(policy);
+                }
+                continue;
+            }
         }
         let (Ok(room), Some(view)) = (queue.reserve().await, look::view(core).await) else {
             return Ok(());
         };
         room.send(match source {
             // Boxed, so that it takes no memory in each simulated agent.
-            Source::Measured(meter) => Box::pin(meter.sample(&view, salt)).await,
+            Source::Measured(meter) => Box::pin(meter.sample(Arc::new(view), salt)).await,
             Source::Simulated => simulate::samples(&view, salt),
         });
     }

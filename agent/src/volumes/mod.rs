@@ -19,6 +19,7 @@ mod leader;
 mod moves;
 mod own_use;
 mod state;
+mod stored;
 mod upkeep;
 mod writers;
 
@@ -27,3 +28,4 @@ pub(crate) use archives::Way;
 pub(crate) use folder::{Mount, kept_in};
 pub(crate) use moves::{MOVE_MEDIA_TYPE, TICKET_HEADER};
 pub(crate) use state::{Drivers, Volumes};
+pub(crate) use stored::StoredVolume;

@@ -1,17 +1,21 @@
 //! What the parts of this module share during one leadership.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use meros_access::Guard;
 use meros_master_core::Task;
 use meros_master_usage::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
+use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
 use meros_usage_link::{AppKey, Traffic, task_key};
 use tokio::sync::watch;
 use tonic::service::Routes;
 
+use super::quotas::{Problem, Quotas, Samples};
+use super::rights::Rights;
 use super::watch::Watchers;
 use super::{sampling, stored};
 use crate::api::Api;
@@ -27,6 +31,12 @@ pub(crate) struct Usage {
     pub(super) began: Instant,
     pub(super) salt: u64,
     pub(super) reports: Mutex<Reports>,
+    /// What agents have sent beside the samples of tasks. It counts as long as their reports do.
+    pub(super) of_limits: Mutex<Samples>,
+    /// `None` until the first survey.
+    pub(super) quotas: watch::Sender<Option<Arc<Quotas>>>,
+    /// See [`Config::enforce_quotas`].
+    pub(super) enforces_at_first: bool,
     pub(super) gateways: Mutex<Gateways>,
     pub(super) watchers: Watchers,
     /// `None` until the file is read. A survey holds the lock, so only threads that may block take it.
@@ -42,6 +52,9 @@ impl Usage {
             began: Instant::now(),
             salt: uuid::Uuid::new_v4().as_u64_pair().1,
             reports: Mutex::default(),
+            of_limits: Mutex::default(),
+            quotas: watch::Sender::default(),
+            enforces_at_first: config.enforce_quotas,
             gateways: Mutex::new(Gateways::new(config.usage_interval.as_secs_f64())),
             watchers: Watchers::default(),
             history: Mutex::default(),
@@ -74,6 +87,24 @@ impl Usage {
     /// Notes the end of a gateway's stream.
     pub(crate) fn end_gateway(&self, gateway: u64) {
         lock(&self.gateways).end(gateway);
+    }
+
+    /// Who exceeds a limit or exhausts a host, as far as the caller may know.
+    pub(crate) fn problems(&self, guard: &Guard, caller: &Caller) -> Vec<Problem> {
+        self.last_quotas().problems(&Rights::new(guard, caller))
+    }
+
+    pub(super) fn last_quotas(&self) -> Arc<Quotas> {
+        self.quotas.borrow().clone().unwrap_or_default()
+    }
+
+    /// Drops the samples of agents that have fallen silent, and returns the others.
+    pub(super) fn recent_limits(&self) -> Samples {
+        let reports = self.recent_reports();
+        let recent: HashSet<_> = reports.keys().map(AgentId::as_str).collect();
+        let mut samples = lock(&self.of_limits);
+        samples.retain(|agent, _| recent.contains(agent.as_str()));
+        samples.clone()
     }
 
     /// The time for [`Gateways`].

@@ -3,11 +3,13 @@
 //! Start at [`Usage`]. Agents push their samples ([`sampling`]). Once in each interval ([`rounds`]) a
 //! [`survey`] joins them with a snapshot of the core, so the leader needs no index of tasks, and an
 //! agent can't report a task that isn't on it. The result goes to the history, which is [`stored`]
-//! on all masters, and to frameworks that [`watch`]. Users read it by [`query`].
+//! on all masters, and to frameworks that [`watch`]. Users read it by [`query`]. The same rounds
+//! compare use with [`quotas`].
 
 mod handle;
 
 mod events;
+mod quotas;
 mod rounds;
 mod sampling;
 mod survey;

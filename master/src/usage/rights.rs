@@ -36,7 +36,7 @@ impl Rights {
         is_own && !self.has_policies || self.sees_all_in(&app.namespace)
     }
 
-    fn sees_all_in(&self, namespace: &str) -> bool {
+    pub(super) fn sees_all_in(&self, namespace: &str) -> bool {
         if !self.has_policies {
             return self.may(Action::ViewFramework, Object::Any)
                 && self.may(Action::ViewTask, Object::Any);

@@ -9,6 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::events::{self, Event};
 use super::handle::lock;
+use super::quotas::{self, Cluster, Quotas, Stored};
 use super::stored;
 use super::survey::Survey;
 use crate::api::Api;
@@ -24,6 +25,11 @@ pub(crate) async fn run(api: Arc<Api>) {
     tokio::join!(
         events::collect(&api, &events),
         repeat(&api, &events),
+        async {
+            if api.usage.enforces_at_first {
+                quotas::create_first_policy(api.objects()).await;
+            }
+        },
         stored::keep_saving(&api.usage)
     );
 }
@@ -49,9 +55,23 @@ async fn repeat(api: &Arc<Api>, events: &Mutex<Vec<Event>>) {
         let recovers =
             !snapshot.recovered_agents.is_empty() && usage.began.elapsed() < RECOVERY_MAX;
         let events = (is_due && !recovers).then(|| std::mem::take(&mut *lock(events)));
+        let classes = match is_due {
+            true => api.ask(false, |reply| Input::ViewPriorityClasses { reply }).await.ok(),
+            false => None,
+        };
         let (api, began) = (Arc::clone(api), Instant::now());
         // It fails only while the runtime stops.
-        let _ = spawn_blocking(move || survey(&api, &snapshot, events.as_deref(), intervals)).await;
+        let surveying = spawn_blocking(move || {
+            survey(&api, &snapshot, events.as_deref(), intervals);
+            if let Some(Answer::PriorityClasses(classes)) = classes {
+                let stored = api.objects().read(|it| Stored::of(&it.table));
+                let (cluster, samples) =
+                    (Cluster::of(&snapshot, &stored), api.usage.recent_limits());
+                let quotas = Quotas::survey(&cluster, &stored, &classes, &samples);
+                api.usage.quotas.send_replace(Some(Arc::new(quotas)));
+            }
+        });
+        let _ = surveying.await;
         rested = Instant::now() + began.elapsed() * PAUSE_FACTOR;
     }
 }

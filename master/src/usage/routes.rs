@@ -1,4 +1,4 @@
-//! `GET /usage/history` and `GET /usage/tasks`. Mesos has no equivalent.
+//! `GET /usage/history`, `/usage/tasks` and `/usage/quotas`. Mesos has no equivalent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +11,14 @@ use warp::reply::Response;
 
 use super::handle::Usage;
 use super::query::{READING, Selection, busy};
+use super::rights::Rights;
 use crate::api::legacy::Viewer;
 use crate::api::request::Request;
 use crate::api::respond::Rejection;
 use crate::api::{Api, is_read, json, views};
 
-pub(crate) const PATHS: [&str; 2] = [HISTORY, "/usage/tasks"];
+pub(crate) const PATHS: [&str; 3] = [HISTORY, "/usage/tasks", QUOTAS];
+const QUOTAS: &str = "/usage/quotas";
 const HISTORY: &str = "/usage/history";
 
 const SERIES: [(&str, Metric); 13] = [
@@ -68,6 +70,7 @@ pub(crate) async fn answer(api: Arc<Api>, path: &str, request: Request) -> Respo
     let answer = match path {
         _ if !is_read(&request.method) => Err(Rejection::method("GET", &request.method)),
         HISTORY => Selection::read(&api, &request).await.map(|it| json(&request, history(&it))),
+        QUOTAS => Ok(json(&request, quotas(&api, &request))),
         _ => list_tasks(api, request).await,
     };
     answer.unwrap_or_else(Rejection::into_response)
@@ -85,6 +88,19 @@ fn history(selection: &Selection) -> Vec<u8> {
         deployments: deployments.collect(),
     };
     serde_json::to_vec(&view).expect("its keys are strings")
+}
+
+fn quotas(api: &Api, request: &Request) -> Vec<u8> {
+    let (quotas, rights) = (api.usage.last_quotas(), Rights::new(&api.guard, &request.caller));
+    let namespaces = quotas.namespaces.iter().filter(|it| rights.sees_all_in(&it.name));
+    let volumes = quotas.volumes.iter().filter(|it| rights.sees_all_in(&it.namespace));
+    let view = serde_json::json!({
+        "enforced": api.objects().read(|it| it.table.enforces_quotas()),
+        "namespaces": Vec::from_iter(namespaces),
+        "volumes": Vec::from_iter(volumes),
+        "problems": quotas.problems(&rights),
+    });
+    view.to_string().into_bytes()
 }
 
 async fn list_tasks(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use meros_master_usage::{AgentReport, Allocation, Sample};
 use meros_runtime::server::Connection;
 use meros_usage_link::sampling_server::{Sampling, SamplingServer};
 use meros_usage_link::{AgentSamples, SamplingSettings, TaskSample};
 use tokio::time::timeout;
+use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::handle::lock;
@@ -42,9 +43,14 @@ impl Sampling for SamplingService {
             return Err(Status::permission_denied("not permitted to act as an agent"));
         }
         let first = timeout(FIRST_MESSAGE_TIMEOUT, messages.message()).await.unwrap_or(Ok(None))?;
-        let agent = authenticate(&api.masters, &connection, &first.unwrap_or_default().agent_id)?;
+        let first = first.unwrap_or_default();
+        let agent = authenticate(&api.masters, &connection, &first.agent_id)?;
         let interval_ms = api.usage.interval.as_millis().try_into().unwrap_or(u32::MAX);
-        let settings = SamplingSettings { interval_ms, salt: api.usage.salt };
+        let settings = SamplingSettings { interval_ms, salt: api.usage.salt, policy: None };
+        let policies = match first.follows_policy {
+            true => policies(&api, agent.to_string(), settings.clone()).boxed(),
+            false => stream::empty().boxed(),
+        };
         let deposed = api.connections.closed.clone().cancelled_owned();
         let reading = async move {
             while let Some(samples) = messages.message().await? {
@@ -52,13 +58,30 @@ impl Sampling for SamplingService {
                 authenticate(&api.masters, &connection, agent.as_str())?;
                 let report = (Instant::now(), Arc::new(parse(&samples)));
                 lock(&api.usage.reports).insert(agent.clone(), report);
+                let rest = Arc::new(AgentSamples { tasks: Vec::new(), ..samples });
+                lock(&api.usage.of_limits).insert(agent.to_string(), rest);
                 api.counters.add(Counter::UsageReports);
             }
             Err(Status::cancelled("the agent has ended its stream"))
         };
-        let answers = stream::iter([Ok(settings)]).chain(stream::once(reading));
+        let answers =
+            stream::iter([Ok(settings)]).chain(stream::select(policies, stream::once(reading)));
         Ok(Response::new(answers.take_until(deposed).boxed()))
     }
+}
+
+/// An agent's policy after each survey that has changed it.
+fn policies(
+    api: &Api,
+    agent: String,
+    mut sent: SamplingSettings,
+) -> impl Stream<Item = Result<SamplingSettings, Status>> + use<> {
+    WatchStream::new(api.usage.quotas.subscribe()).filter_map(move |quotas| {
+        let policy = quotas.map(|it| it.policy_of(&agent));
+        let has_changed = policy != sent.policy;
+        sent.policy = policy;
+        std::future::ready(has_changed.then(|| Ok(sent.clone())))
+    })
 }
 
 fn parse(samples: &AgentSamples) -> AgentReport {

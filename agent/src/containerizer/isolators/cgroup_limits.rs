@@ -33,8 +33,8 @@ impl Isolator for CgroupLimits {
         let confined = cgroups.version("pids").and(meros_namespaces::processes_max(&spec.labels));
         if let Some(pids) = request
             .pids_limit
-            .or(confined)
             .into_iter()
+            .chain(confined)
             .chain(container.config.flags.container_pids_limit)
             .min()
             .or(default)

@@ -81,6 +81,11 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
             add(attention::of_missing_token(&it.spec.name, &system_tokens(cx)), "/ui/tokens", None);
         }
     }
+    for it in cx.api.usage.problems(&cx.api.guard, &cx.request.caller) {
+        let problem =
+            Problem { kind: "usage", name: it.name, state: it.state.into(), detail: it.detail };
+        add(Some(problem), "/ui/agents", None);
+    }
     for app in &cx.remote.apps {
         add(attention::of_app(app), "/ui/app", None);
     }

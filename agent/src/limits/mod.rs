@@ -1,0 +1,28 @@
+//! Limits what tasks and volumes use, and keeps them from exhausting the host.
+//!
+//! Start at [`Limits`], which has the leader's policy and what was found. Two loops measure: [`disk`] lists the
+//! [`places`] that tasks write to and counts them with a [`walk`], and [`pressure`] watches the memory and the process
+//! table of the [`host`]. The choice of victims is pure: `meros_agent_core::limits` and
+//! `meros_namespaces::memory_victims`. [`admission`] keeps a stopped writer from starting again, and the leader
+//! gets a [`report`] with each sample of usage.
+//!
+//! Invariants: no task ends unless the policy or `--enforce-container-disk-quota` says so. No volume's data is deleted.
+
+mod state;
+
+mod disk;
+mod places;
+mod walk;
+
+mod host;
+mod pressure;
+
+mod admission;
+mod consumers;
+mod report;
+
+pub(crate) use disk::DiskWatch;
+pub(crate) use places::Places;
+pub(crate) use pressure::watch_pressure;
+pub(crate) use state::Limits;
+pub(crate) use walk::Walk;
