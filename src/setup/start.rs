@@ -170,6 +170,8 @@ impl Start<'_> {
         }
         options.files().try_for_each(|file| users::require_readable(file))?;
         if let Some(backup) = backup {
+            // The backup says whether its cluster enforces them.
+            all.values_mut().for_each(|own| own.remove(plan::ENFORCE_QUOTAS));
             let master = found[&Role::Master].operators.under(&all[&Role::Master]);
             restore(backup, &master.work_dir(Role::Master))?;
         }

@@ -23,6 +23,9 @@ const BATCH_PORT: u16 = 5053;
 /// A century: the scheduler API has no value for "never".
 const FAILOVER_TIMEOUT_SECS: u64 = 100 * 365 * 24 * 3_600;
 
+/// The variable with which the first master of a new cluster turns the enforcement of quotas on.
+pub(super) const ENFORCE_QUOTAS: &str = "ENFORCE_QUOTAS";
+
 /// Flags that make the host a member, and aren't the user's to change.
 const RESERVED_FLAGS: [&str; 5] = ["access", "init", "join", "node-role", "recover"];
 
@@ -79,6 +82,11 @@ pub(super) fn plan(
             found.own.is_none() && (found.ran_as.is_none() || found.operators.is_on_loopback());
         if is_new || (request.options.advertise.is_some() && !request.is_ready) {
             place(&mut own, role, found, address);
+        }
+        // A host that joins follows its cluster, and a converted cluster only warns.
+        let founds = request.invitation.is_none() && found.own.is_none() && found.ran_as.is_none();
+        if role == Role::Master && founds && found.operators.get(ENFORCE_QUOTAS).is_none() {
+            own.set(ENFORCE_QUOTAS, true);
         }
         enrol(&mut own, role, found, request.invitation);
         for (name, value) in given {
@@ -170,6 +178,10 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
         prefer("MESOS_AUTHENTICATION_PRINCIPAL", &role.name());
         if found.ran_as.is_none() {
             prefer("PORT", if role == Role::Marathon { &MARATHON_PORT } else { &BATCH_PORT });
+        }
+        // Chronos's default would become the limit of a job that names no disk.
+        if found.ran_as.is_none() && role == Role::Batch {
+            prefer("MESOS_TASK_DISK", &0);
         }
     }
     match role {

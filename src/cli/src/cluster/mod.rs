@@ -11,6 +11,7 @@ mod failed_starts;
 pub(crate) mod frameworks;
 pub(crate) mod names;
 pub(crate) mod pulls;
+pub(crate) mod quotas;
 pub(crate) mod routes;
 pub(crate) mod services;
 pub(crate) mod statuses;

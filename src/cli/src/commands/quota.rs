@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use meros_objects::Spec;
+use meros_objects::kinds::quota_policy::QuotaPolicy;
 use meros_proto::resources::{Resources, Role};
 use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::objects::Objects;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::quotas::Quotas;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
@@ -40,6 +44,14 @@ pub(crate) enum Order {
     Remove {
         /// A top-level role
         role: String,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Show or set whether agents end tasks that use more than they may, or only warn
+    Enforce {
+        /// The new setting
+        #[arg(value_parser = ["on", "off"])]
+        setting: Option<String>,
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -81,12 +93,31 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             outln!("role {role} has a quota");
             Ok(())
         }
+        Order::Enforce { setting, cluster } => {
+            enforce(&cluster, setting.map(|it| it == "on")).await
+        }
         Order::Remove { role, cluster } => {
             update(&cluster, &role, &Amounts::new(), &Amounts::new(), true).await?;
             outln!("role {role} has no quota");
             Ok(())
         }
     }
+}
+
+async fn enforce(cluster: &Cluster, setting: Option<bool>) -> Result<(), Failure> {
+    let enforces = match setting {
+        Some(enforce) => {
+            let policies = Objects::new(&cluster.master, QuotaPolicy::KIND, None);
+            policies.put(QuotaPolicy::NAME, &json!({"spec": QuotaPolicy { enforce }})).await?;
+            enforce
+        }
+        None => Api::master(&cluster.master).get::<Quotas>("/usage/quotas").await?.enforced,
+    };
+    match enforces {
+        true => outln!("quotas are enforced: agents end tasks that use more than they may"),
+        false => outln!("quotas aren't enforced on use: `meros status` only warns"),
+    }
+    Ok(())
 }
 
 async fn update(

@@ -29,7 +29,7 @@ pub(crate) struct Flags {
     #[arg(long)]
     agents: bool,
     /// The resource whose largest users come first
-    #[arg(long, value_parser = ["cpus", "mem"], default_value = "cpus")]
+    #[arg(long, value_parser = ["cpus", "mem", "disk"], default_value = "cpus")]
     sort: String,
     #[command(flatten)]
     listing: Listing,
@@ -130,7 +130,11 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         }
         None => {}
     }
-    let key = |it: &Usage| if flags.sort == "mem" { it.mem } else { it.cpus };
+    let key = |it: &Usage| match &*flags.sort {
+        "mem" => it.mem,
+        "disk" => it.disk,
+        _ => it.cpus,
+    };
     rows.sort_by(|a, b| key(b).total_cmp(&key(a)).then_with(|| a.id.cmp(&b.id)));
     print(&flags, rows);
     Ok(())

@@ -13,6 +13,7 @@ use crate::cluster::apps::{AppState, completed, given_up, giving_up};
 use crate::cluster::demand::Demands;
 use crate::cluster::deployment::{RUNNING, decisions, state, updated};
 use crate::cluster::pulls::Pulls;
+use crate::cluster::quotas::Quotas;
 use crate::cluster::routes::Routes;
 use crate::cluster::services::Services;
 use crate::cluster::statuses::{Kind, Status};
@@ -76,6 +77,10 @@ async fn explain(
     let network_problems = super::why_networks::problems(&cluster.master, &networks, app).await;
     let holds = holds(&master, marathon, state.id()).await;
     let absent = absent_agents(&master, &state).await;
+    let hosts =
+        items(&app["tasks"]).chain([&app["lastTaskFailure"]]).map(|it| text(&it["slaveId"]));
+    let hosts = Vec::from_iter(hosts);
+    let usage_problems = Quotas::read(&master).await.concerning(state.id(), &hosts);
     let starting = items(&app["tasks"])
         .filter(|it| ["TASK_STAGING", "TASK_STARTING", "STAGING"].contains(&text(&it["state"])));
     let starting = starting.map(|it| text(&it["slaveId"])).collect();
@@ -94,6 +99,7 @@ async fn explain(
             "portProblems": port_problems,
             "routeProblems": route_problems,
             "networkProblems": network_problems,
+            "usageProblems": usage_problems,
             "demand": holds,
             "delay": queued["delay"],
             "blockers": queued["blockers"],
@@ -140,7 +146,7 @@ async fn explain(
         && failure["timestamp"].as_str() >= status.last_restart["at"].as_str();
     let reasons =
         reasons.chain(pulls).chain(restarts).chain(is_cause.then(|| state.last_failure()));
-    let reasons = reasons.chain(route_problems);
+    let reasons = reasons.chain(usage_problems).chain(route_problems);
     for reason in reasons.chain(absent).chain(port_problems).chain(network_problems).chain(holds) {
         outln!("  {}", escape(&reason));
     }

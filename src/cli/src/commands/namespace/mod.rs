@@ -18,6 +18,7 @@ use super::objects::Objects;
 use super::quota;
 use crate::client::addresses::{BatchAddress, Cluster};
 use crate::client::api::Api;
+use crate::cluster::quotas::Quotas;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::format::Format;
@@ -118,6 +119,11 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             let used = used(&cluster).await?.remove(&name).unwrap_or_default();
             let space = space::of(&name, &object["status"]["space"], (&cluster, &batch)).await?;
             object["status"] = json!({"used": used, "space": space});
+            let measured = Quotas::read(&Api::master(&cluster.master)).await.namespaces;
+            if let Some(own) = measured.iter().find(|it| it.name == name) {
+                object["status"]["measured"] =
+                    json!({"mem": own.mem.ceil(), "disk": own.disk.ceil()});
+            }
             format.print(&object);
             Ok(())
         }

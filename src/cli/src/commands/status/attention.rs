@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::client::api::Api;
 use crate::cluster::agents::Agent;
 use crate::cluster::frameworks;
+use crate::cluster::quotas::Quotas;
 use crate::cluster::routes::Routes;
 use crate::cluster::statuses::Status;
 use crate::commands::network::Hosts;
@@ -76,6 +77,8 @@ pub(super) async fn find(
         findings.take("jobs", all_jobs(batch).await, frameworks::runs(&summary, frameworks::BATCH));
     let mut all = Vec::from_iter(items(&masters["masters"]).filter_map(of_master));
     all.extend(upgrade::problem(master).await);
+    // A cause comes before its victims.
+    all.extend(Quotas::read(master).await.attention());
     all.extend(agents.iter().filter_map(of_agent));
     // Mesos and earlier releases have no networks.
     all.extend(findings.take("networks", Hosts::read(master).await, false).problems(agents));
@@ -121,7 +124,7 @@ pub(super) fn print(Findings { problems: all, unchecked }: &Findings, format: Fo
     if left_out > 0 {
         outln!("and {left_out} more, which `-o wide` lists");
     }
-    if all.iter().any(|it| !matches!(it.kind, "backup" | "cluster")) {
+    if all.iter().any(|it| !matches!(it.kind, "backup" | "cluster" | "usage")) {
         outln!("`meros why NAME` explains");
     }
 }

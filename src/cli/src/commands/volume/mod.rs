@@ -21,6 +21,7 @@ use serde_json::json;
 
 use super::objects::{Objects, Place};
 use crate::client::api::Api;
+use crate::cluster::quotas::Quotas;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::format::Format;
@@ -58,7 +59,7 @@ pub(crate) enum Order {
     Update(settings::Update),
     /// Let the apps and jobs that wait for an earlier volume of this name start on the present one
     Accept(settings::Accept),
-    /// Expand a volume of a CSI driver. For others, change the size that is noted
+    /// Expand a volume of a CSI driver. For a directory, change its limit
     Resize(resize::Flags),
     /// Move a volume to another agent. Its tasks stop for the last part of the copy, and start there
     Move(moves::Flags),
@@ -94,7 +95,7 @@ pub(crate) struct NewVolume {
     /// How many tasks may write to it. With auto any number, but to a database only one of each app or image
     #[arg(long, value_parser = settings::mode_parser())]
     mode: Option<meros_objects::kinds::volume::Mode>,
-    /// Its size, such as 10g. Without a CSI driver it is only a note
+    /// Its size, such as 10g. Where quotas are enforced, it limits a directory too
     #[arg(long, value_parser = units::mebibytes)]
     size: Option<f64>,
     /// Set a label
@@ -218,12 +219,19 @@ fn pairs(all: &[String]) -> BTreeMap<String, String> {
 
 async fn list(namespace: Option<String>, listing: &Listing, quiet: Quiet) -> Result<(), Failure> {
     let volumes = Objects::new(&listing.cluster.master, Volume::KIND, namespace).all().await?;
+    let quotas = Quotas::read(&Api::master(&listing.cluster.master)).await;
     if listing.format.is_data() {
-        listing.format.print(&json!(volumes));
+        let with_size = |volume: &Object| {
+            let mut shown = json!(volume);
+            shown["usedMib"] = json!(quotas.used_by(&volume.key));
+            shown
+        };
+        listing.format.print(&volumes.iter().map(with_size).collect());
         return Ok(());
     }
-    let mut table = Table::new(&["NAME", "NAMESPACE", "DRIVER", "AGENT", "STATE", "AGE"]);
-    volumes.iter().for_each(|it| table.row(row(it)));
+    let mut table =
+        Table::new(&["NAME", "NAMESPACE", "DRIVER", "AGENT", "STATE", "AGE", "USED(MiB)"]);
+    volumes.iter().for_each(|it| table.row([row(it), vec![quotas.cell_of(&it.key)]].concat()));
     table.print_unless(quiet, "no volumes; add one with `meros volume create NAME`");
     Ok(())
 }

@@ -1,0 +1,91 @@
+//! What volumes use, and who exceeds a limit or exhausts a host: `/usage/quotas`.
+
+use meros_objects::Key;
+use meros_web::attention;
+use serde::Deserialize;
+
+use crate::client::api::Api;
+use crate::output::numbers::number;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Quotas {
+    pub(crate) enforced: bool,
+    pub(crate) namespaces: Vec<NamespaceUse>,
+    volumes: Vec<VolumeUse>,
+    problems: Vec<Problem>,
+}
+
+/// In MiB.
+#[derive(Debug, Deserialize)]
+pub(crate) struct NamespaceUse {
+    pub(crate) name: String,
+    pub(crate) mem: f64,
+    pub(crate) disk: f64,
+}
+
+/// In MiB.
+#[derive(Debug, Deserialize)]
+struct VolumeUse {
+    namespace: String,
+    name: String,
+    disk: f64,
+    limit: Option<f64>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Problem {
+    name: String,
+    state: String,
+    detail: String,
+    namespace: String,
+    agent_id: Option<String>,
+}
+
+impl Quotas {
+    /// Empty for masters before 0.4.0.
+    pub(crate) async fn read(master: &Api) -> Self {
+        master.get("/usage/quotas").await.unwrap_or_default()
+    }
+
+    /// The MiB in a volume, if they are known.
+    pub(crate) fn used_by(&self, volume: &Key) -> Option<f64> {
+        self.volume(volume).map(|it| it.disk)
+    }
+
+    /// The same for a table, with the limit if there is one: `12.5/100`.
+    pub(crate) fn cell_of(&self, volume: &Key) -> String {
+        match self.volume(volume) {
+            Some(VolumeUse { disk, limit: Some(limit), .. }) => {
+                format!("{disk:.1}/{}", number(*limit))
+            }
+            Some(VolumeUse { disk, .. }) => format!("{disk:.1}"),
+            None => String::new(),
+        }
+    }
+
+    pub(crate) fn attention(self) -> impl Iterator<Item = attention::Problem> {
+        self.problems.into_iter().map(|Problem { name, state, detail, .. }| attention::Problem {
+            kind: "usage",
+            name,
+            state,
+            detail,
+        })
+    }
+
+    /// Sentences about an app itself, its namespace's quota, and whatever has exhausted one of its agents.
+    pub(crate) fn concerning(&self, app: &str, agents: &[&str]) -> Vec<String> {
+        let namespace = app.split('/').nth(1).unwrap_or_default();
+        let concerns = |it: &&Problem| {
+            it.name == app
+                || it.name == namespace && it.namespace == namespace
+                || it.agent_id.as_deref().is_some_and(|agent| agents.contains(&agent))
+        };
+        let sentence = |it: &Problem| format!("{} ({}): {}", it.name, it.state, it.detail);
+        self.problems.iter().filter(concerns).map(sentence).collect()
+    }
+
+    fn volume(&self, key: &Key) -> Option<&VolumeUse> {
+        self.volumes.iter().find(|it| it.namespace == key.namespace && it.name == key.name)
+    }
+}
