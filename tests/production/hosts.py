@@ -157,6 +157,14 @@ class Host:
                     step //= 2
         assert os.statvfs(self.disk).f_bavail == 0
 
+    def limit(self, memory_bytes: int, processes: int) -> None:
+        """Makes the host smaller than the machine, until it is switched off."""
+        limits = {"memory.limit_in_bytes": memory_bytes, "memory.max": memory_bytes, "pids.max": processes}
+        files = [group / name for group in self._cgroups for name in limits if (group / name).exists()]
+        assert len(files) == 2, f"the host needs the cgroup controllers memory and pids: {files}"
+        for file in files:
+            file.write_text(str(limits[file.name]))
+
     def free_disk(self) -> None:
         (self.disk / "filler").unlink()
 
