@@ -55,7 +55,7 @@ paths:
   /sessions/backup:
     post:
       operationId: orderBackup
-      summary: Save or restore a volume, or list snapshots. Only for the leading master, whose `/backups` users call
+      summary: Save or restore a volume, list snapshots, or verify them. Only for the leading master, whose `/backups` users call
       requestBody:
         content: {application/json: {schema: {type: object, additionalProperties: true}}}
       responses:

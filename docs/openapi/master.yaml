@@ -420,21 +420,24 @@ paths:
       - {name: cluster, in: query, schema: {type: boolean}, description: It is a backup of the cluster}
     post:
       operationId: runBackup
-      summary: Run a backup now, and wait for its end
+      summary: Run a backup now, and wait for its end. It deletes no snapshot
       responses:
         '200':
           description: The backup's status. The run has failed unless `error` is null
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  due: {type: string}
-                  overdue: {type: string}
-                  runs: {type: integer}
-                  lastSuccess: {type: [string, 'null']}
-                  error: {type: [string, 'null']}
-                  saved: {type: object, additionalProperties: {type: object, properties: {snapshot: {type: string}, bytes: {type: integer}}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/BackupStatus'}}}
+        default: {$ref: '#/components/responses/Error'}
+  /backups/verify:
+    parameters:
+      - {$ref: '#/components/parameters/backup'}
+      - {$ref: '#/components/parameters/namespace'}
+      - {name: cluster, in: query, schema: {type: boolean}, description: It is a backup of the cluster}
+    post:
+      operationId: verifyBackup
+      summary: Check all data of a backup, restore its latest snapshots into scratch volumes, and wait for the end
+      responses:
+        '200':
+          description: The backup's status. The verification has failed unless `verification.error` is null
+          content: {application/json: {schema: {$ref: '#/components/schemas/BackupStatus'}}}
         default: {$ref: '#/components/responses/Error'}
   /backups/snapshots:
     parameters:
@@ -829,7 +832,45 @@ components:
       description: The request was refused or failed
       content: {text/plain: {}}
   schemas:
-    Snapshot: {type: object, properties: {id: {type: string}, time: {type: string}, volume: {type: string}}}
+    Snapshot: {type: object, properties: {id: {type: string}, time: {type: string}, volume: {type: string}, bytes: {type: [integer, 'null']}, note: {type: [string, 'null']}}}
+    SavedSnapshots:
+      type: object
+      description: By volume
+      additionalProperties:
+        type: object
+        properties:
+          snapshot: {type: string}
+          bytes: {type: integer}
+          warning: {type: object, properties: {concern: {enum: [empty, replaced, shrunk]}, detail: {type: string}}}
+    BackupStatus:
+      type: object
+      properties:
+        due: {type: string}
+        overdue: {type: string}
+        byHand: {type: boolean, description: A user has asked for the run that is due}
+        runs: {type: integer}
+        lastSuccess: {type: [string, 'null']}
+        error: {type: [string, 'null']}
+        saved: {$ref: '#/components/schemas/SavedSnapshots'}
+        deleted:
+          type: object
+          description: What retention has deleted last of each volume
+          additionalProperties:
+            type: object
+            properties:
+              time: {type: string}
+              count: {type: integer}
+              snapshots: {type: array, description: The newest five, items: {type: object, properties: {id: {type: string}, time: {type: string}}}}
+        restored: {type: object, additionalProperties: {type: string}, description: When each volume was last restored}
+        verification:
+          type: object
+          properties:
+            due: {type: string}
+            byHand: {type: boolean}
+            runs: {type: integer}
+            lastSuccess: {type: [string, 'null']}
+            error: {type: [string, 'null']}
+            restored: {$ref: '#/components/schemas/SavedSnapshots'}
     Plugins:
       type: object
       required: [plugins]

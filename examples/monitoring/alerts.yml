@@ -42,10 +42,10 @@ groups:
     labels: {severity: warning}
     annotations: {summary: The master answers 503.}
   - alert: MerosBackupFailed
-    expr: meros_backups_failed == 1 or meros_backups_overdue == 1
+    expr: meros_backups_needs_attention == 1
     for: 5m
     labels: {severity: warning}
-    annotations: {summary: 'The backup {{ $labels.backup }} has failed or is overdue. See `meros status`.'}
+    annotations: {summary: 'The backup {{ $labels.backup }} has failed, is overdue or may lack data. See `meros status`.'}
   - alert: MerosBackupOld
     expr: meros_backups_age_secs > 2 * 86400  # for daily backups
     for: 5m

@@ -24,7 +24,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-proxy", &["meros-gateway-link", "meros-usage-link"]),
     ("meros-gateway", &["meros-gateway-link", "meros-integrity", "meros-proxy", "meros-runtime"]),
     ("meros-secrets", &["meros-proto"]),
-    ("meros-restic", &["meros-objects"]),
+    ("meros-restic", &["meros-objects", "meros-proto"]),
     ("meros-vault", &["meros-plugin-api", "meros-runtime"]),
     ("meros-runtime", &["meros-proto"]),
     ("meros-services", &["meros-proto"]),

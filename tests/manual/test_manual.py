@@ -249,6 +249,7 @@ class Manual(unittest.TestCase):
         # No task is in a network.
         api("explainConnection", query="from=/a&to=/b&port=80", refused=404)
         api("runBackup", query="name=missing", refused=404)
+        api("verifyBackup", query="name=missing", refused=404)
         api("listSnapshots", query="name=missing", refused=404)
         api("restoreVolume", {"volume": "shop"}, query="name=missing", refused=404)
         api("whoami")

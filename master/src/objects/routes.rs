@@ -12,6 +12,7 @@ use meros_access::{Guard, Subject, not_authorized};
 use meros_namespaces::Limit;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::namespace::Namespace;
+use meros_objects::kinds::pause::Pause;
 use meros_objects::kinds::volume::{MoveOrder, Volume};
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Kind, Object, Spec, check_label_name};
 use meros_plugin_api::authz::{self, Action};
@@ -205,8 +206,9 @@ impl ObjectRoutes {
     }
 
     fn permits(&self, caller: &Caller, action: Action, key: &Key) -> bool {
-        // Every framework needs the cluster's version, whatever else it may view.
-        if action == Action::ViewObject && key.kind == VersionOfCluster::KIND.name {
+        // Every framework needs the cluster's version and its pause, whatever else it may view.
+        let for_all = [VersionOfCluster::KIND.name, Pause::KIND.name];
+        if action == Action::ViewObject && for_all.contains(&key.kind.as_str()) {
             return true;
         }
         let namespace = Some(key.namespace.as_str()).filter(|it| !it.is_empty());

@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::process::{OUTPUT_BYTES, complaint};
-use crate::{Backup, Restic, Saved, Snapshot};
+use crate::{Restic, Saved, Snapshot};
 
 /// How long it may take to open a repository, or to list it. restic itself tries for much longer.
 const OPEN_WAIT_MAX: Duration = Duration::from_secs(120);
@@ -22,7 +22,7 @@ const NO_REPOSITORY: [&str; 2] = ["Is there a repository", "does not exist"];
 
 impl Restic {
     /// Checks that the repository takes snapshots, and creates a missing one.
-    pub async fn open(&self) -> Result<(), String> {
+    pub(crate) async fn open(&self) -> Result<(), String> {
         let opening = async {
             match self.run_with_lock(&["cat", "config"]).await {
                 // It replaces no repository.
@@ -36,10 +36,11 @@ impl Restic {
     }
 
     /// Makes a snapshot whose only entry is `directory`, so that it has its owner and mode too.
-    pub async fn save(&self, volume: &str, directory: &Path) -> Result<Saved, String> {
+    pub async fn save(&self, new: &Snapshot, directory: &Path) -> Result<Saved, String> {
         let parts = directory.parent().zip(directory.file_name().and_then(|it| it.to_str()));
         let (parent, name) = parts.ok_or("its directory has no name")?;
-        let arguments = ["backup", "--json", "--host", volume, "--", name];
+        let tags = new.tags.join(",");
+        let arguments = ["backup", "--json", "--host", &new.volume, "--tag", &tags, "--", name];
         let began = SystemTime::now();
         let output = self.output(parent, &arguments, &[]).await?;
         let saved = summary(&output)?;
@@ -52,8 +53,15 @@ impl Restic {
     }
 
     /// Makes a snapshot of one file.
-    pub async fn save_file(&self, host: &str, name: &str, data: &[u8]) -> Result<Saved, String> {
-        let arguments = ["backup", "--json", "--host", host, "--stdin", "--stdin-filename", name];
+    pub async fn save_file(
+        &self,
+        new: &Snapshot,
+        name: &str,
+        data: &[u8],
+    ) -> Result<Saved, String> {
+        let (tags, file) = (new.tags.join(","), format!("--stdin-filename={name}"));
+        let arguments =
+            ["backup", "--json", "--host", &new.volume, "--tag", &tags, "--stdin", &file];
         let output = self.output(Path::new("/"), &arguments, data).await?;
         if output.status.success() { summary(&output) } else { Err(complaint(&output)) }
     }
@@ -66,18 +74,28 @@ impl Restic {
         }
     }
 
-    /// Removes the snapshots of a volume that no rule keeps, and their data.
-    pub async fn apply_retention(&self, volume: &str, backup: &Backup) -> Result<(), String> {
-        let rule = |(keep, count)| format!("--keep-{keep:?}={count}").to_lowercase();
-        let rules = Vec::from_iter(backup.keep.iter().map(rule));
-        if rules.is_empty() {
-            return Ok(());
+    /// Reads all data, and checks it and the repository's structure.
+    pub async fn check(&self) -> Result<(), String> {
+        // A lock would make another cluster's runs fail. Those of this one wait anyway.
+        self.run(&["check", "--read-data", "--no-lock"]).await.map(drop)
+    }
+
+    /// The latest snapshot of a volume.
+    pub async fn latest(&self, volume: &str) -> Result<Saved, String> {
+        let latest = self.snapshots().await?.into_iter().rfind(|it| it.volume == volume);
+        let latest = latest.ok_or("it has no snapshot")?;
+        let (snapshot, bytes) = (latest.short_id().to_owned(), self.size_of(&latest).await?);
+        Ok(Saved { snapshot, bytes, warning: None })
+    }
+
+    /// Without a tag that tells, this reads all folders of the snapshot.
+    pub(crate) async fn size_of(&self, snapshot: &Snapshot) -> Result<u64, String> {
+        if let Some(bytes) = snapshot.bytes() {
+            return Ok(bytes);
         }
-        // Not by path, which changes with each move and restore.
-        let mut arguments = vec!["forget", "--prune", "--group-by=host", "--host", volume];
-        arguments.extend(rules.iter().map(String::as_str));
-        let done = self.run_with_lock(&arguments).await;
-        done.map(drop).map_err(|why| format!("it is saved, but old snapshots stay: {why}"))
+        let printed = self.run(&["stats", "--json", "--no-lock", "--", &snapshot.id]).await?;
+        let bytes = lines(&printed).find_map(|it: Value| it["total_size"].as_u64());
+        bytes.ok_or_else(|| "restic has printed no size".to_owned())
     }
 
     /// Oldest first.
@@ -101,7 +119,7 @@ impl Restic {
     }
 
     /// `unlock` removes the locks of this host's ended processes, and those that nobody has renewed for 30 minutes.
-    async fn run_with_lock(&self, arguments: &[&str]) -> Result<Vec<u8>, String> {
+    pub(crate) async fn run_with_lock(&self, arguments: &[&str]) -> Result<Vec<u8>, String> {
         for pause in LOCK_PAUSES {
             match self.run(arguments).await {
                 Err(why) if why.contains("already locked") => {
@@ -127,7 +145,7 @@ fn lines<T: DeserializeOwned>(printed: &[u8]) -> impl Iterator<Item = T> {
 fn summary(output: &Output) -> Result<Saved, String> {
     let saved = lines(&output.stdout).find_map(|it: Value| {
         let snapshot = format!("{:.8}", it["snapshot_id"].as_str()?);
-        Some(Saved { snapshot, bytes: it["total_bytes_processed"].as_u64()? })
+        Some(Saved { snapshot, bytes: it["total_bytes_processed"].as_u64()?, warning: None })
     });
     saved.ok_or_else(|| complaint(output))
 }

@@ -3,12 +3,16 @@
 //! The leader sends an agent an [`Order`]. Both use a [`Repository`] through [`Restic`].
 //!
 //! Each backup has a repository of its own, so no namespace can name another's snapshots, and no two schedules compete
-//! for a lock. A snapshot's host is the name of its volume, which stays when the volume moves.
+//! for a lock. A snapshot's host is the name of its volume, which stays when the volume moves. Its [`History`] decides what
+//! retention deletes.
 
 mod commands;
+mod history;
 mod order;
 mod process;
+mod retention;
 
+pub use history::{Contents, History};
 pub use meros_objects::kinds::backup::{Backup, Saved};
-pub use order::{Found, Order, Outcome, PATH, Repository, Snapshot, Work};
+pub use order::{Found, Order, Outcome, PATH, Policy, Repository, Snapshot, Work};
 pub use process::Restic;

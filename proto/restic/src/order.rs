@@ -1,6 +1,8 @@
 //! What the leader asks of an agent, as JSON. The work ends when the connection closes.
 
-use meros_objects::kinds::backup::{Backup, Saved};
+use std::collections::BTreeMap;
+
+use meros_objects::kinds::backup::{Backup, DeletedSnapshot, Keep, Saved};
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::volume::Home;
 use serde::{Deserialize, Serialize};
@@ -38,8 +40,17 @@ pub enum Work {
         grant: String,
         /// Its tasks must not get files of the host.
         is_confined: bool,
-        /// For its commands and its retention.
+        /// For its commands. It has only the fields of release 0.3.0, and no rules, which that would apply itself.
         backup: Box<Backup>,
+        /// Masters of release 0.3.0 send none, and have the rules in `backup`.
+        policy: Option<Policy>,
+    },
+    /// Reads and checks all data of the repository. The answer is null.
+    Check,
+    /// Restores a volume's latest snapshot into a scratch folder, and removes that. The answer is [`Saved`].
+    TryRestore {
+        /// Its name.
+        volume: String,
     },
     /// The answer is [`Found`].
     List,
@@ -54,13 +65,34 @@ pub enum Work {
     },
 }
 
+/// How a new snapshot is compared with the earlier ones, and which of those stay.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Policy {
+    /// Without rules, all stay.
+    pub keep: BTreeMap<Keep, u16>,
+    /// As in the [`Backup`].
+    pub may_shrink: bool,
+    /// Tells the volume from others that had its name, also after moves: its time of creation, or a cluster's id.
+    pub created: Option<String>,
+    /// When a restore has last replaced its data.
+    pub restored: Option<String>,
+}
+
 /// A snapshot was made.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Outcome {
     /// It is complete.
     pub saved: Saved,
     /// What has failed afterwards.
     pub error: Option<String>,
+    /// It is empty, or its command was skipped, so the run is no success.
+    #[serde(default)]
+    pub is_stale: bool,
+    /// By retention, oldest first.
+    #[serde(default)]
+    pub deleted: Vec<DeletedSnapshot>,
 }
 
 /// What an agent sees in a repository.
@@ -73,7 +105,7 @@ pub struct Found {
 }
 
 /// Also reads what restic prints.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Snapshot {
     /// 64 hexadecimal digits.
     pub id: String,
@@ -82,4 +114,7 @@ pub struct Snapshot {
     /// The name of its volume.
     #[serde(alias = "hostname")]
     pub volume: String,
+    /// See [`History`](crate::History).
+    #[serde(default)]
+    pub tags: Vec<String>,
 }

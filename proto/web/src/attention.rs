@@ -13,6 +13,11 @@ pub struct Problem {
     pub detail: String,
 }
 
+/// The pause of schedules after a restore.
+pub fn of_pause(notice: String) -> Problem {
+    problem("cluster", "schedules", "paused", notice)
+}
+
 pub fn of_master(address: &str, is_active: bool) -> Option<Problem> {
     let detail = "the leader gets no answer from it".to_owned();
     (!is_active).then(|| problem("master", address, "silent", detail))

@@ -41,6 +41,7 @@ pub(crate) fn tone(state: &str) -> &'static str {
         "valid" => "good",
         "degraded" | "expiring" | "no gateway" => "warn",
         "expired" => "bad",
+        "overdue" | "incomplete" | "unverified" | "empty" | "replaced" | "shrunk" => "warn",
         _ => "",
     }
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use meros_proto::time::Timestamp;
 use meros_sdk::http::Method;
@@ -18,7 +19,7 @@ use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::running;
 use crate::process::{Ended, Process};
-use crate::wait::until;
+use crate::wait::{PATIENCE, until, until_within};
 
 const PASSWORD: &str = "planted-password";
 const FLAGS: &[&str] = &["--anonymous-exec", "--recovery-timeout", "5mins"];
@@ -101,13 +102,40 @@ impl Cluster {
     }
 
     /// Plain restic, as a user would run it.
-    fn restic(&self, line: &str) -> Process {
-        let line = format!("--no-cache -r vault/default/nightly -p password {line}");
+    fn restic(&self, backup: &str, line: &str) -> Process {
+        let line = format!("--no-cache -r vault/{backup} -p password {line}");
         Process::start_program(
             &self.roles.home,
             Path::new("restic"),
             &Vec::from_iter(line.split(' ')),
         )
+    }
+
+    /// Overwrites the largest pack of a repository, which has the files' contents. The result repairs it.
+    fn damage(&self, backup: &str) -> impl FnOnce() + use<> {
+        let folders = fs::read_dir(self.roles.home.join(&format!("vault/{backup}/data")));
+        let packs = folders.expect("it exists").flatten().flat_map(|it| fs::read_dir(it.path()));
+        let largest =
+            packs.flatten().flatten().max_by_key(|it| it.metadata().expect("a file").len());
+        let pack = largest.expect("a pack").path();
+        let intact = fs::read(&pack).expect("it exists");
+        let replace = move |bytes: &[u8]| {
+            fs::remove_file(&pack).and_then(|()| fs::write(&pack, bytes)).expect("it is ours");
+        };
+        replace(&vec![0; intact.len()]);
+        move || replace(&intact)
+    }
+
+    /// Checks the state of `nightly`, and that `meros status` and the first page explain it.
+    async fn needs_attention(&self, state: &str, why: &str) {
+        let all = self.succeeds("backups").await;
+        let row = all.lines().find(|it| it.starts_with("nightly")).expect("it is listed");
+        assert!(row.contains(&format!(" {state} ")), "{all}");
+        check(&self.begin("status").ended().await, 0, &[state, why]);
+        let master = &self.roles.master.api;
+        assert!(master.send(Method::GET, "/ui", "").await.text.contains(why));
+        let metrics = master.send(Method::GET, "/metrics", "").await.text;
+        assert!(metrics.contains("meros_backups_needs_attention{backup=\"default/nightly\"} 1"));
     }
 
     async fn stop(mut self) {
@@ -148,7 +176,10 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
     assert!(cluster.succeeds("backup run nightly").await.contains("data-0 is saved as snapshot"));
     cluster.take("trace", "before data-0,after").await;
     let (expected, first) = (facts(&old), cluster.snapshots().await);
-    assert_eq!(cluster.restic("dump latest /data/state").ended().await.stdout, "clean\n");
+    assert_eq!(
+        cluster.restic("default/nightly", "dump latest /data/state").ended().await.stdout,
+        "clean\n"
+    );
 
     cluster.roles.agents.remove(0).stop().await;
     fs::remove_dir_all(&old).expect("it is ours");
@@ -161,19 +192,12 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
     assert!(due <= now + 300_000, "it is repeated soon: {failed}");
     cluster.fails("backup restore nightly data-0", "give --replace").await;
     cluster.fails("backup restore nightly data-0 --snapshot nothing", "no snapshot").await;
-    // The largest pack has the files' contents, so restic fails in the middle.
-    let folders =
-        fs::read_dir(cluster.roles.home.join("vault/default/nightly/data")).expect("it exists");
-    let packs = folders.flatten().flat_map(|it| fs::read_dir(it.path())).flatten().flatten();
-    let pack =
-        packs.max_by_key(|it| it.metadata().expect("it exists").len()).expect("a pack").path();
-    let intact = fs::read(&pack).expect("it exists");
-    let replace = |bytes: &[u8]| fs::remove_file(&pack).and_then(|()| fs::write(&pack, bytes));
-    replace(&vec![0; intact.len()]).expect("it is ours");
+    // So restic fails in the middle.
+    let repair = cluster.damage("default/nightly");
     cluster.fails("backup restore nightly data-0 --replace", "restic: ").await;
     cluster.fails("backup restore nightly data-0 --to copy", "restic: ").await;
     cluster.fails("volume export copy -", "its data is missing").await;
-    replace(&intact).expect("it is ours");
+    repair();
     cluster.take("starts", "").await;
 
     cluster.succeeds("backup restore nightly data-0 --replace").await;
@@ -197,7 +221,9 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
     running(&cluster.marathon.api, "db", 1).await;
     cluster.succeeds("backup run nightly").await;
     let kept = cluster.snapshots().await;
-    assert!(kept.len() == 1 && kept != first, "{kept:?}");
+    assert!(kept.len() == 2 && kept[0]["id"] == first[0]["id"], "{kept:?}");
+    assert_eq!(kept[0]["note"], "kept: the last before it was restored");
+    assert!(cluster.succeeds("backups").await.contains(" ok "));
     cluster.stop().await;
 }
 
@@ -206,6 +232,7 @@ async fn each_failure_is_reported_and_leaves_no_task_quiesced() {
     let mut cluster = Cluster::start(1).await;
     for (line, why) in [
         ("update nightly --cron often", "cron: "),
+        ("update nightly --verify-cron often", "verifyCron: "),
         ("update nightly --time-zone Mars", "unknown time zone"),
         ("update nightly --to nowhere", "no backup-destination nowhere"),
         ("create all --cluster --to vault -v data", "has no volumes"),
@@ -267,20 +294,134 @@ async fn each_failure_is_reported_and_leaves_no_task_quiesced() {
     })
     .await;
     assert_eq!(cluster.snapshots().await.len(), 1, "no failed run has left one");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn only_current_data_is_ok_and_only_old_snapshots_are_deleted() {
+    let cluster = Cluster::start(1).await;
+    cluster.take("starts", "found").await;
+    let data = cluster.data(1, "data-0").await;
+    let rows = String::from_iter((0..20_000_u64).map(|it| format!("{}\n", it.pow(3))));
+    fs::write(data.join("rows"), &rows).expect("it is ours");
+    cluster.succeeds("backup update nightly --keep-daily 1").await;
+    cluster.succeeds("backup run nightly").await;
+    // Its schedule comes while the rest of this test runs.
+    let old = schedule_backup_with_old_snapshots(&cluster).await;
+
+    let typo = cluster.begin("backup update nightly -v data -v dtaa").ended().await;
+    check(&typo, 0, &["warning: there is no volume dtaa"]);
+    cluster.needs_attention("incomplete", "there is no volume dtaa").await;
+    cluster.succeeds("backup update nightly -v data").await;
+
+    let repair = cluster.damage("default/nightly");
+    cluster.fails("backup verify nightly", "restic: ").await;
+    cluster.needs_attention("unverified", "data-0: on 127.0.0.1: restic: ").await;
+    repair();
+    let verified = cluster.succeeds("backup verify nightly").await;
+    let size = format!("{} KiB", (rows.len() + "clean\n".len()).div_ceil(1_024));
+    assert!(verified.contains("data-0 can be restored") && verified.contains(&size), "{verified}");
+
+    fs::remove_file(data.join("rows")).expect("it is ours");
+    check(&cluster.begin("backup run nightly").ended().await, 0, &["warning: data-0: it shrank"]);
+    cluster.needs_attention("shrunk", "is the last before that").await;
+    let success = async || {
+        let backup = cluster.roles.master.api.get("/objects/backups/nightly").await;
+        backup["status"]["lastSuccess"].clone()
+    };
+    let last_success = success().await;
+    cluster.succeeds("app suspend db").await;
+    cluster.fails("backup run nightly", "the command before it was skipped").await;
+    cluster.needs_attention("failed", "the command before it was skipped").await;
+    fs::write(data.join("state"), "").expect("it is ours");
+    cluster.succeeds("backup update nightly --before= --after=").await;
+    check(&cluster.begin("backup run nightly").ended().await, 0, &["warning: data-0: it is empty"]);
+    cluster.needs_attention("empty", "data-0: it is empty").await;
+    assert_eq!(success().await, last_success);
+
+    let all = cluster.snapshots().await;
+    let kept = "kept: the last before it shrank to less than half";
+    assert_eq!(
+        json!(Vec::from_iter(all.iter().map(|it| [&it["bytes"], &it["note"]]))),
+        json!([[rows.len() + 6, kept], [6, kept], [6, "--before was skipped"], [0, "empty"]])
+    );
+    let restore = "backup restore nightly data-0 --replace";
+    cluster.fails(restore, "may lack your data").await;
+    cluster.succeeds(&format!("{restore} --snapshot {}", text(&all[0]["id"]))).await;
+    let restored = fs::read_to_string(cluster.data(1, "data-0").await.join("rows"));
+    assert!(restored.expect("it is restored") == rows);
+
+    until_within(Duration::from_secs(60) + 2 * PATIENCE, "a run and a verification", async || {
+        let status = cluster.roles.master.api.get("/objects/backups/often").await["status"].take();
+        let has_both =
+            status["deleted"].is_object() && status["verification"]["lastSuccess"].is_string();
+        if has_both { Ok(()) } else { Err(status) }
+    })
+    .await;
+    cluster.succeeds("backup update often --cron @yearly --verify-cron=").await;
+    let listed = cluster.begin("backup snapshots often").ended().await;
+    check(&listed, 0, &[&format!("deleted snapshot {} of 2020-01-01", old[0]), &size]);
+    assert!(!listed.stdout.contains(&old[0]) && listed.stdout.contains(&old[1]), "{listed:?}");
+    cluster.stop().await;
+}
+
+/// Creates `often`, for a copy of the volume. Returns the ids of two snapshots such as release 0.3.0 made, of which
+/// its rules keep the second.
+async fn schedule_backup_with_old_snapshots(cluster: &Cluster) -> Vec<String> {
+    let (home, often) = (&cluster.roles.home, "default/often");
+    cluster.succeeds("backup restore nightly data-0 --to copy").await;
+    check(&cluster.restic(often, "init").ended().await, 0, &[]);
+    let mut old = Vec::new();
+    for day in ["2020-01-01", "2020-01-02"] {
+        let mut restic = std::process::Command::new("restic");
+        restic.args("--no-cache -r vault/default/often -p password -q --json".split(' '));
+        restic.args(["backup", "--host=copy", &format!("--time={day} 12:00:00"), "password"]);
+        let printed = restic.current_dir(home.path()).output().expect("it runs").stdout;
+        let summary: Value = serde_json::from_slice(&printed).expect("a summary");
+        old.push(text(&summary["snapshot_id"])[..8].to_owned());
+    }
+    cluster.succeeds("backup create often --to vault -v copy --cron @yearly --keep-daily 2").await;
+    cluster.succeeds("backup run often").await;
+    let status = cluster.roles.master.api.get("/objects/backups/often").await["status"].take();
+    assert!(status["deleted"].is_null(), "a run by hand deletes nothing: {status}");
 
     // A killed restic leaves its lock, which keeps old snapshots from being removed.
     let huge = fs::File::create(home.join("huge")).and_then(|it| it.set_len(1 << 40));
-    let mut stray = huge.map(|()| cluster.restic("backup huge")).expect("it is ours");
-    let locks = || {
-        let all = fs::read_dir(home.join("vault/default/nightly/locks")).expect("it exists");
-        all.flatten().filter(|it| it.file_name().len() == 64).count()
-    };
-    until("a lock", async || (locks() > 0).then_some(()).ok_or("none")).await;
+    let mut stray = huge.map(|()| cluster.restic(often, "backup huge")).expect("it is ours");
+    until("a lock", async || {
+        let all = fs::read_dir(home.join("vault/default/often/locks")).expect("it exists");
+        all.flatten().any(|it| it.file_name().len() == 64).then_some(()).ok_or("none")
+    })
+    .await;
     kill(&mut stray).await;
-    cluster.succeeds("backup update nightly --keep-daily 1").await;
-    cluster.succeeds("backup run nightly").await;
-    assert_eq!(locks(), 0);
-    cluster.stop().await;
+    let schedule = "*\t*\t*\t*\t*";
+    cluster
+        .succeeds(&format!("backup update often --cron {schedule} --verify-cron {schedule}"))
+        .await;
+    old
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_not_finalized_stores_no_new_setting() {
+    let home = Home::new();
+    let line = ["--work-dir", &home.join("master"), "--registry-version", "5"];
+    let master = Role::start(&home, "master", &line).await;
+    let destination =
+        json!({"spec": {"url": home.join("vault"), "credentials": {"password": "a"}}});
+    let stored = master.api.put("/objects/backup-destinations/vault", &destination).await;
+    assert_eq!(stored.status, 201, "{}", stored.text);
+    for (field, value, status) in [
+        ("verifyCron", json!("@weekly"), 409),
+        ("mayShrink", json!(true), 409),
+        ("mayShrink", json!(false), 201),
+    ] {
+        let backup = json!({"spec": {"destination": "vault", "cron": "@yearly", field: value}});
+        let answer = master.api.put("/objects/cluster-backups/all", &backup).await;
+        assert_eq!(answer.status, status, "{}", answer.text);
+        assert_eq!(answer.text.contains("--finalize"), status == 409, "{}", answer.text);
+        assert!(!answer.text.contains(&format!("\"{field}\"")), "{}", answer.text);
+    }
+    master.stop().await;
 }
 
 #[tokio::test]

@@ -5,17 +5,18 @@
 //! | --- | --- |
 //! | `backups/cache` | restic's |
 //! | `backups/after/NAMESPACE.NAME` | a command that is owed to quiesced tasks, also by the next agent |
-//! | `backups/restores/RUN/ID` | an unfinished restore. Each start of the agent has another `RUN` |
+//! | `backups/restores/RUN/ID` | an unfinished restore, or the scratch volume of a verification. Each start of the agent has another `RUN` |
 
 mod commands;
 mod holes;
 mod restore;
 mod save;
+mod size;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use meros_restic::{Found, Order, Restic, Work};
+use meros_restic::{Found, Order, Policy, Restic, Work};
 use meros_runtime::tls::token::Digest;
 use meros_volumes::{Home, Reference};
 use serde_json::{Value, json};
@@ -38,10 +39,14 @@ impl Volumes {
         }
         self.make_key().await?;
         Ok(match work {
-            Work::Save { volume, grant, is_confined, backup } => {
+            Work::Save { volume, grant, is_confined, backup, policy } => {
                 let reference = Reference::parse(&volume, [("grant", &*grant)])?;
-                json!(self.save(restic, reference, is_confined, *backup, tasks).await?)
+                let policy = policy
+                    .unwrap_or_else(|| Policy { keep: backup.keep.clone(), ..Policy::default() });
+                json!(self.save(restic, reference, is_confined, *backup, policy, tasks).await?)
             }
+            Work::Check => restic.check().await.map(|()| Value::Null)?,
+            Work::TryRestore { volume } => json!(self.try_restore(&restic, &volume).await?),
             Work::List => {
                 let disk = Digest::of(self.key.wait().await).to_string();
                 let by = Home { hostname: hostname.to_owned(), disk, ..Home::default() };

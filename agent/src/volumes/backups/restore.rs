@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use meros_images::{owner, tree};
-use meros_restic::Restic;
+use meros_restic::{Restic, Saved};
 use meros_runtime::{private, whole_file};
 use meros_volume_link as link;
 
-use super::holes;
+use super::{holes, size};
 use crate::volumes::folder::{Folder, Name, Record};
 use crate::volumes::state::Volumes;
 
@@ -59,6 +59,30 @@ impl Volumes {
             fs::rename(from, &to).and_then(|()| whole_file::sync_folder(&to))
         };
         self.folder.run(publish).await
+    }
+
+    /// Restores the latest snapshot of a volume into a scratch folder, and removes that again.
+    pub(super) async fn try_restore(&self, restic: &Restic, volume: &str) -> Result<Saved, String> {
+        let latest = restic.latest(volume).await?;
+        let name = format!("scratch-{:016x}", rand::random::<u64>());
+        let stage = Stage(Folder::at(self.of_backups("restores").join(&*RUN).join(name)));
+        let measure_room = |stage: &Folder| {
+            private::make_folder(&stage.path)?;
+            let disk = rustix::fs::statvfs(&stage.path)?;
+            Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+        };
+        // The volume itself is on this disk, and its tasks go on writing.
+        let (free, needed) = (stage.0.run(measure_room).await?, latest.bytes.saturating_mul(2));
+        if free < needed {
+            let [free, needed] = [free, needed].map(|bytes| bytes >> 20);
+            return Err(format!("a trial restore needs {needed} MiB, and {free} MiB are free"));
+        }
+        restic.restore(&latest.snapshot, &stage.0.path).await?;
+        let measure_and_remove = |stage: &Folder| {
+            let bytes = owner::act(|| size::bytes_below(&only_directory_in(&stage.path)?))?;
+            tree::remove(&stage.path).map(|()| bytes)
+        };
+        Ok(Saved { bytes: stage.0.run(measure_and_remove).await?, ..latest })
     }
 
     pub(super) async fn sweep_restores(&self) {

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use meros_restic::{Backup, Outcome, Restic};
+use meros_images::owner;
+use meros_restic::{Backup, Contents, History, Outcome, Policy, Restic, Saved, Snapshot};
 use meros_volumes::Reference;
 use tokio_util::sync::CancellationToken;
 
 use super::commands::{Command, Exec, Tasks};
+use super::size;
 use crate::volumes::folder::Name;
 use crate::volumes::granted_namespace;
 use crate::volumes::own_use::Purpose;
@@ -27,6 +29,16 @@ struct Attempt {
     before: Command,
     after: Command,
     tasks: Vec<Exec>,
+    history: History,
+    policy: Policy,
+}
+
+/// A snapshot that may be restored.
+struct Made {
+    snapshot: Snapshot,
+    saved: Saved,
+    /// That of the command after it.
+    error: Option<String>,
 }
 
 impl Volumes {
@@ -36,15 +48,16 @@ impl Volumes {
         reference: Reference,
         is_confined: bool,
         backup: Backup,
+        policy: Policy,
         tasks: &impl Tasks,
     ) -> Result<Outcome, String> {
         let namespace = granted_namespace(&reference).ok_or("its grant is none")?;
         let name = (namespace.to_owned(), reference.name.clone());
         let turn = self.backup_turn(&name).await;
         // No program is quiesced for a destination that doesn't work.
-        restic.open().await?;
+        let history = restic.prepare(&name.1).await?;
         let (user, opened) = self.open_for_agent(&name.0, reference, Purpose::Backup).await?;
-        if opened.is_new {
+        if opened.is_new && !policy.may_shrink {
             return Err("it has no data yet".to_owned());
         }
         // Only the start of a container checks which of them this agent allows.
@@ -66,34 +79,39 @@ impl Volumes {
         let (argv, timeout_seconds) = (backup.before.clone(), backup.command_timeout_seconds);
         let before = Command { volume: name.clone(), containers, argv, timeout_seconds };
         let after = Command { argv: backup.after.clone(), ..before.clone() };
-        let attempt = Attempt { restic: reader, directory, before, after, tasks };
+        let attempt = Attempt { restic: reader, directory, before, after, tasks, history, policy };
 
         // A task of its own, so that the command after it also runs if the leader leaves.
         let (own, stop) = (Arc::clone(self), CancellationToken::new());
         let _stops = stop.clone().drop_guard();
         let saving = tokio::spawn(async move {
             let _claim = user;
-            (own.save_quiesced(&attempt, &stop).await, turn)
+            (own.save_quiesced(&attempt, &stop).await, attempt, turn)
         });
-        let (outcome, _turn) = saving.await.map_err(|panic| panic.to_string())?;
-        let Outcome { saved, error } = outcome?;
-        let retained = restic.apply_retention(&name.1, &backup).await;
-        Ok(Outcome { saved, error: error.or(retained.err()) })
+        let (made, attempt, _turn) = saving.await.map_err(|panic| panic.to_string())?;
+        let Made { snapshot, saved, error } = made?;
+        let outcome = restic.conclude(attempt.history, &attempt.policy, snapshot, saved).await;
+        Ok(Outcome { error: error.or(outcome.error), ..outcome })
     }
 
     async fn save_quiesced(
         &self,
         attempt: &Attempt,
         stop: &CancellationToken,
-    ) -> Result<Outcome, String> {
-        let Attempt { restic, directory, before, after, tasks } = attempt;
+    ) -> Result<Made, String> {
+        let Attempt { restic, directory, before, after, tasks, history, policy } = attempt;
         self.owe(after).await?;
         let saving = async {
             before
                 .run(tasks)
                 .await
                 .map_err(|why| format!("the command before it has failed: {why}"))?;
-            restic.save(&before.volume.1, directory).await
+            // restic 0.14 stores no size, and a snapshot's tags have to be known before it.
+            let top = directory.clone();
+            let bytes = self.folder.run(move |_| owner::act(|| size::bytes_below(&top))).await?;
+            let is_unprepared = !before.argv.is_empty() && tasks.is_empty();
+            let snapshot = history.next(policy, Contents { bytes, is_unprepared });
+            restic.save(&snapshot, directory).await.map(|saved| (snapshot, saved))
         };
         let saved = tokio::select! {
             saved = saving => saved,
@@ -104,8 +122,8 @@ impl Volumes {
             || self.writers_of(&before.volume).await.is_ok_and(|it| it == before.containers);
         let error = self.run_owed(after, tasks).await.err();
         let why = match saved {
-            Ok(saved) if was_quiet => return Ok(Outcome { saved, error }),
-            Ok(saved) => {
+            Ok((snapshot, saved)) if was_quiet => return Ok(Made { snapshot, saved, error }),
+            Ok((_, saved)) => {
                 restic.discard(&saved, "a task has started or ended meanwhile".into()).await
             }
             Err(why) => why,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use meros_objects::Spec;
+use meros_objects::kinds::backup_health::Trouble;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::volume::Volume;
 use meros_plugin_api::authz::{Action, Object};
@@ -55,6 +56,8 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
             (it, link)
         }));
     };
+    let pause = cx.api.objects().read(|it| it.table.pause_notice());
+    add(pause.map(attention::of_pause), "/ui/masters", None);
     if cx.api.guard.permits(&cx.request.caller, Action::GetEndpoint, Object::Path("/masters"))
         && let Ok(members) = cx.api.masters.members()
     {
@@ -95,9 +98,12 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
     for it in cx.api.objects().read(|it| Vec::from_iter(it.table.backups().cloned())) {
         let namespace = Some(it.key.namespace.as_str()).filter(|it| !it.is_empty());
         let stored = Object::Stored { kind: &it.key.kind, namespace, name: &it.key.name };
-        if let Some((state, detail)) = it.backup_status().trouble(cx.snapshot.taken)
-            && cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored)
-        {
+        if !cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored) {
+            continue;
+        }
+        let now = cx.snapshot.taken;
+        let troubles = cx.api.objects().read(|all| all.table.troubles_of_backup(&it, now));
+        for Trouble { state, detail } in troubles {
             let problem =
                 Problem { kind: "backup", name: it.key.title(), state: state.into(), detail };
             add(Some(problem), namespace.map_or("/ui/masters", |_| "/ui/volumes"), None);

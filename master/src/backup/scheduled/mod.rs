@@ -2,6 +2,7 @@
 //!
 //! The [`schedule`] starts a [`run`] when a backup's status says that it is due. That sends the backup's [`repository`]
 //! to the [`agents`] of its volumes. Users' [`routes`] make a backup due, list its snapshots, or [`restore`] one.
+//! To [`verify`] a backup works like a run, and the two take turns.
 
 mod agents;
 mod metrics;
@@ -10,8 +11,9 @@ mod restore;
 mod routes;
 mod run;
 mod schedule;
+mod verify;
 
 pub(crate) use metrics::put_metrics;
 pub(crate) use repository::{CREDENTIALS_ID, Turns, destination_of};
 pub(crate) use routes::{PATHS, answer};
-pub(crate) use schedule::{plan_next_run, start_runs};
+pub(crate) use schedule::{plan_next_run, plan_next_verification, start_runs};

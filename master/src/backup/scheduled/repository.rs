@@ -16,6 +16,8 @@ use crate::objects::ObjectError;
 
 /// The field of a destination's status that names the row of its credentials.
 pub(crate) const CREDENTIALS_ID: &str = "credentialsId";
+/// The only file in the snapshots of the cluster.
+pub(super) const CLUSTER_FILE: &str = "cluster.backup";
 /// So many runs of a namespace go on at once, and as many of its restores and listings.
 const BACKUP_TURNS_MAX: usize = 4;
 

@@ -6,15 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_objects::kinds::backup::Backup;
 use meros_objects::kinds::volume::{Home, Status, Volume};
-use meros_objects::{Key, Object};
-use meros_restic::{Found, Repository, Snapshot, Work};
+use meros_objects::{Key, Object, Spec};
+use meros_restic::{Found, History, Repository, Snapshot, Work};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
 
 use super::agents;
+use super::routes::describe;
 use crate::api::Api;
 use crate::objects::ObjectError::{self, Conflict};
 use crate::objects::{Objects, Transaction, create_volume, delete_on};
@@ -52,6 +54,7 @@ pub(super) async fn restore(
     let found: Found =
         agents::order(api, &agent, repository, Work::List).await.map_err(Conflict)?;
     let snapshot = choose_snapshot(&found.snapshots, wish).map_err(Conflict)?;
+    check_latest(&found.snapshots, wish)?;
     let (home, objects) = (Home { id: agent.id.to_string(), ..found.by }, api.objects().clone());
     let (old, had_data) = once_unused(&objects, &key, |it| reserve(it, &key, &home, wish)).await?;
 
@@ -59,6 +62,7 @@ pub(super) async fn restore(
     let volume = (key.namespace.clone(), key.name.clone());
     let work = Work::Restore { snapshot: snapshot.id.clone(), volume, id: id.clone() };
     let () = agents::order(api, &agent, repository, work).await.map_err(Conflict)?;
+    let snapshot = describe(std::slice::from_ref(snapshot))[0].take();
     let answer = json!({"snapshot": snapshot, "agent": {"id": home.id, "hostname": home.hostname}});
     // A task of its own, so that a client that leaves doesn't leave the copy behind.
     let ending = tokio::spawn(async move {
@@ -108,6 +112,19 @@ fn choose_snapshot<'a>(all: &'a [Snapshot], wish: &Wish) -> Result<&'a Snapshot,
         )),
         (_, Some(_)) if id != "latest" => Err(format!("several snapshots begin with '{id}'")),
         (Some(snapshot), _) => Ok(snapshot),
+    }
+}
+
+/// After a volume has lost its data, its latest snapshot is the one that nobody wants back.
+fn check_latest(all: &[Snapshot], wish: &Wish) -> Result<(), ObjectError> {
+    let warning = History::of(&wish.volume, all).warning();
+    match warning.filter(|_| wish.replace && wish.snapshot.is_none()) {
+        Some(warning) => Err(Conflict(format!(
+            "the latest snapshot of {} may lack your data: {}. Choose one with --snapshot ID, or --snapshot latest",
+            wish.volume,
+            warning.detail.trim_end_matches('?')
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -177,6 +194,7 @@ fn switch(
     let found = transaction.table.get(&old.key).filter(|it| it.status["id"] == old.status["id"]);
     let changed = || Conflict(format!("the {} was removed, moved or restored meanwhile", old.key));
     let object = Object::clone(found.ok_or_else(changed)?);
+    tell_backups(transaction, &object.key);
     let mut status = object.volume_status();
     if let Some(former) = status.agent.replace(home.clone()) {
         let after = had_data.then(|| (transaction.now + REPLACED_KEPT).to_string());
@@ -186,4 +204,16 @@ fn switch(
     (status.id, status.generation) = (id.to_owned(), status.generation + 1);
     transaction.put(Object { status: json!(status), ..object });
     Ok(())
+}
+
+/// The backups of a restored volume keep their last snapshot of it, and don't warn of the change.
+fn tell_backups(transaction: &mut Transaction<'_>, volume: &Key) {
+    let table = transaction.table;
+    for backup in table.list(Backup::KIND.name, Some(&volume.namespace)) {
+        if backup.backup().is_some_and(|it| it.covers(&volume.name)) {
+            let mut status = backup.backup_status();
+            status.restored.insert(volume.name.clone(), transaction.now.to_string());
+            transaction.put(Object { status: json!(status), ..Object::clone(backup) });
+        }
+    }
 }

@@ -1,4 +1,6 @@
-//! `/backups/run`, `/backups/snapshots` and `/backups/restore`. Each answers when its work has ended.
+//! `/backups/run`, `/backups/verify`, `/backups/snapshots` and `/backups/restore`. Each answers when its work has ended.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use http::Method;
 use meros_access::not_authorized;
@@ -6,12 +8,12 @@ use meros_objects::kinds::backup::{Backup, ClusterBackup, Status};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, check_label_name, check_name};
 use meros_plugin_api::authz::{self, Action};
-use meros_restic::{Found, Snapshot, Work};
+use meros_restic::{Found, History, Snapshot, Work};
 use serde_json::{Value, json};
 use warp::reply::Response;
 
 use super::restore::{Wish, restore};
-use super::run::volumes_of;
+use super::schedule::Task;
 use super::{agents, repository};
 use crate::api::Api;
 use crate::api::request::Request;
@@ -20,8 +22,9 @@ use crate::objects::ObjectError::{self, Conflict, Invalid};
 use crate::objects::Objects;
 
 const RUN: &str = "/backups/run";
+const VERIFY: &str = "/backups/verify";
 const SNAPSHOTS: &str = "/backups/snapshots";
-pub(crate) const PATHS: [&str; 3] = [RUN, SNAPSHOTS, "/backups/restore"];
+pub(crate) const PATHS: [&str; 4] = [RUN, VERIFY, SNAPSHOTS, "/backups/restore"];
 
 pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Response {
     let answer = tokio::select! {
@@ -48,13 +51,20 @@ async fn carry_out(api: &Api, path: &str, mut request: Request) -> Result<Value,
     }
     api.objects().catch_up().await?;
     let (backup, repository) = repository::of(api, &key).await?;
-    if path == RUN {
-        return Ok(json!(run_now(api.objects(), &key).await?));
+    let is_paused = api.objects().read(|it| it.table.pause().is_some());
+    if path == RUN && key.namespace.is_empty() && is_paused {
+        let why = "this cluster is paused, and its state would become the latest backup of the one that it \
+                   was restored from: unless this is a drill, run `meros master resume`";
+        return Err(Conflict(why.to_owned()).into());
+    }
+    if path == RUN || path == VERIFY {
+        let task = if path == RUN { Task::Save } else { Task::Verify };
+        return Ok(json!(run_now(api.objects(), &key, task).await?));
     }
     let _turn = api.backup_turns.take(&key.namespace).await;
     if path == SNAPSHOTS {
         let all = snapshots(api, &key, &backup, repository, request.query.filled("agent")).await;
-        return Ok(json!(all.map_err(Conflict)?));
+        return Ok(describe(&all.map_err(Conflict)?));
     }
     if key.namespace.is_empty() {
         return Err(Invalid("`meros init --restore` restores a cluster".to_owned()).into());
@@ -84,41 +94,61 @@ fn check(api: &Api, request: &Request, action: Action, key: &Key) -> Result<(), 
     api.guard.permits(&request.caller, action, object).then_some(()).ok_or_else(refusal)
 }
 
-/// Returns the status after a run that began after this call.
-async fn run_now(objects: &Objects, key: &Key) -> Result<Status, ObjectError> {
-    let (first, was_due) = make_due(objects, key).await?;
-    let status = until_ended(objects, key, first).await?;
+/// Returns the status after a task that began after this call.
+async fn run_now(objects: &Objects, key: &Key, task: Task) -> Result<Status, ObjectError> {
+    let (first, was_due) = make_due(objects, key, task).await?;
+    let status = until_ended(objects, key, task, first).await?;
     if !was_due {
         return Ok(status);
     }
-    until_ended(objects, key, make_due(objects, key).await?.0).await
+    until_ended(objects, key, task, make_due(objects, key, task).await?.0).await
 }
 
 /// Returns the number of the run, and whether it was due already.
-async fn make_due(objects: &Objects, key: &Key) -> Result<(u64, bool), ObjectError> {
+async fn make_due(objects: &Objects, key: &Key, task: Task) -> Result<(u64, bool), ObjectError> {
     let change = objects.change(|it| {
         let object = it.table.get(key).ok_or_else(|| ObjectError::Missing(key.clone()))?;
-        let status = object.backup_status();
-        let (number, was_due) = (status.runs + 1, status.is_due(it.now));
+        let mut status = object.backup_status();
+        let progress = task.progress(&mut status);
+        let was_due = progress.start(it.table).is_some_and(|start| start <= it.now);
         if !was_due {
-            let status = json!(Status { due: it.now.to_string(), ..status });
-            it.put(Object { status, ..Object::clone(object) });
+            *progress.due = it.now.to_string();
         }
+        *progress.is_by_hand = true;
+        let number = progress.runs + 1;
+        it.put(Object { status: json!(status), ..Object::clone(object) });
         Ok((number, was_due))
     });
     Ok(change.await?.0)
 }
 
-async fn until_ended(objects: &Objects, key: &Key, run: u64) -> Result<Status, ObjectError> {
+async fn until_ended(
+    objects: &Objects,
+    key: &Key,
+    task: Task,
+    run: u64,
+) -> Result<Status, ObjectError> {
     loop {
         let (found, mut events) = objects.subscribe(|it| it.table.get(key).cloned());
-        let found = found.ok_or_else(|| ObjectError::Missing(key.clone()))?;
-        if found.status["runs"].as_u64() >= Some(run) {
-            return Ok(found.backup_status());
+        let mut status = found.ok_or_else(|| ObjectError::Missing(key.clone()))?.backup_status();
+        if task.progress(&mut status).runs >= run {
+            return Ok(status);
         }
         // Also missed events mean that it may have changed.
         let _ = events.recv().await;
     }
+}
+
+/// The snapshots as users see them.
+pub(super) fn describe(all: &[Snapshot]) -> Value {
+    let volumes = BTreeSet::from_iter(all.iter().map(|it| it.volume.as_str()));
+    let notes =
+        BTreeMap::from_iter(volumes.into_iter().flat_map(|it| History::of(it, all).notes()));
+    let describe = |snapshot: &Snapshot| {
+        let (Snapshot { id, time, volume, .. }, bytes) = (snapshot, snapshot.bytes());
+        json!({"id": id, "time": time, "volume": volume, "bytes": bytes, "note": notes.get(id)})
+    };
+    all.iter().map(describe).collect()
 }
 
 async fn snapshots(
@@ -133,7 +163,7 @@ async fn snapshots(
     }
     // Other agents may lack restic or the directory.
     let homes = api.objects().read(|it| {
-        let names = volumes_of(&it.table, &key.namespace, backup).into_iter();
+        let names = it.table.volumes_of_backup(&key.namespace, backup).into_iter();
         Vec::from_iter(names.filter_map(|name| it.table.volume(&key.namespace, &name)?.agent))
     });
     let all = agents::find(api, agent).await?;

@@ -1,14 +1,14 @@
 //! One run of a backup. Its volumes take turns, so only one member of a database is quiesced at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use meros_objects::kinds::backup::BACKUP_VOLUMES_MAX;
+use meros_objects::kinds::backup::{BACKUP_VOLUMES_MAX, CLUSTER, Deletion, Status};
 use meros_objects::kinds::volume::Volume;
-use meros_objects::{Key, Object, Spec, Table};
+use meros_objects::{Key, Object};
 use meros_proto::spans;
 use meros_proto::time::Timestamp;
-use meros_restic::{Backup, Outcome, Repository, Work};
+use meros_restic::{Backup, Contents, Outcome, Policy, Repository, Work};
 use meros_runtime::clock::Clock;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -19,8 +19,8 @@ use super::{agents, plan_next_run, repository};
 use crate::api::Api;
 use crate::objects::Transaction;
 
-/// Stands for a volume's name in the backups of the cluster.
-const CLUSTER: &str = "cluster";
+/// Of the snapshots that a run has deleted of a volume, the status names so many.
+const DELETED_NAMED_MAX: usize = 5;
 /// A first failure may come from a reboot or a move. Further repetitions would push out older snapshots.
 const REPEAT_AFTER: Duration = Duration::from_secs(300);
 
@@ -35,6 +35,11 @@ pub(super) async fn run(api: &Api, key: &Key) {
         Some(reason) => warn!(backup = %key, reason, "a backup has failed"),
         None => info!(backup = %key, "made a backup"),
     }
+    for (volume, outcome) in outcomes.iter().flatten() {
+        for snapshot in outcome.iter().flat_map(|it| &it.deleted) {
+            info!(backup = %key, volume, id = snapshot.id, time = snapshot.time, "deleted a snapshot");
+        }
+    }
     while api.objects().change(|it| Ok(record(it, key, began, &outcomes))).await.is_err() {
         sleep(RETRY_PAUSE).await;
     }
@@ -44,48 +49,49 @@ async fn save_all(api: &Api, key: &Key) -> Outcomes {
     let (backup, repository) = repository::of(api, key).await.map_err(|it| it.to_string())?;
     let limit = Duration::from_secs(backup.timeout_seconds.into());
     let late = |_| Err(format!("it took longer than {}", spans::text(limit)));
+    let status = api.objects().read(|it| it.table.get(key).map(|it| it.backup_status()));
+    let status = status.unwrap_or_default();
     if key.namespace.is_empty() {
-        let saved = timeout(limit, save_cluster(api, &backup, repository)).await;
+        let policy = policy_of(&backup, &status, CLUSTER);
+        let saved = timeout(limit, save_cluster(api, policy, repository)).await;
         return Ok([(CLUSTER.to_owned(), saved.unwrap_or_else(late))].into());
     }
-    let names = api.objects().read(|it| volumes_of(&it.table, &key.namespace, &backup));
+    let names = api.objects().read(|it| it.table.volumes_of_backup(&key.namespace, &backup));
     if names.len() > BACKUP_VOLUMES_MAX {
         return Err(format!("it has more than {BACKUP_VOLUMES_MAX} volumes"));
     }
     let mut outcomes = BTreeMap::new();
     for name in names {
         let volume = Key::of::<Volume>(&key.namespace, &name);
-        let saved = timeout(limit, save_volume(api, &backup, &repository, &volume)).await;
+        let policy = policy_of(&backup, &status, &name);
+        let saved = timeout(limit, save_volume(api, &backup, policy, &repository, &volume)).await;
         outcomes.insert(name, saved.unwrap_or_else(late));
     }
     Ok(outcomes)
 }
 
-/// A name without any volume stays, so that it fails.
-pub(super) fn volumes_of(table: &Table, namespace: &str, backup: &Backup) -> BTreeSet<String> {
-    let (mut found, mut unmatched) = (BTreeSet::new(), backup.volumes.clone());
-    for name in table.list(Volume::KIND.name, Some(namespace)).map(|it| &it.key.name) {
-        let stem = name.rsplit_once('-').filter(|it| it.1.parse::<u32>().is_ok()).map(|it| it.0);
-        let matches = |it: &String| it == name || Some(it.as_str()) == stem;
-        if backup.volumes.iter().any(matches) {
-            unmatched.retain(|it| !matches(it));
-            found.insert(name.clone());
-        }
+/// A run by hand often precedes a restore, and in a damaged repository an old snapshot may be the only whole one.
+fn policy_of(backup: &Backup, status: &Status, volume: &str) -> Policy {
+    let may_delete = !status.is_by_hand && status.verification.error.is_none();
+    Policy {
+        keep: if may_delete { backup.keep.clone() } else { BTreeMap::new() },
+        may_shrink: backup.may_shrink,
+        created: None,
+        restored: status.restored.get(volume).cloned(),
     }
-    found.extend(unmatched);
-    found
 }
 
 async fn save_volume(
     api: &Api,
     backup: &Backup,
+    policy: Policy,
     repository: &Repository,
     key: &Key,
 ) -> Result<Outcome, String> {
-    let (status, rules) = api
-        .objects()
-        .read(|it| (it.table.volume(&key.namespace, &key.name), it.table.rules(&key.namespace)));
-    let status = status.ok_or("there is no such volume")?;
+    let (volume, rules) =
+        api.objects().read(|it| (it.table.get(key).cloned(), it.table.rules(&key.namespace)));
+    let volume = volume.ok_or("there is no such volume")?;
+    let status = volume.volume_status();
     if status.generation == 0 {
         return Err("it has no data yet".to_owned());
     }
@@ -95,27 +101,37 @@ async fn save_volume(
     let home = status.agent.map(|it| it.id).or(status.claims.first().map(|it| it.agent.clone()));
     let agent = agents::wait_for(api, home.as_deref()).await?;
     let grant = api.secrets.grant_by_name(&agent.id, key).await.map_err(|it| it.to_string())?;
-    let (volume, backup) = (key.name.clone(), Box::new(backup.clone()));
-    let work = Work::Save { volume, grant, is_confined: rules.is_some(), backup };
+    let (keep, verify_cron) = (BTreeMap::new(), String::new());
+    let work = Work::Save {
+        volume: key.name.clone(),
+        grant,
+        is_confined: rules.is_some(),
+        backup: Box::new(Backup { keep, verify_cron, may_shrink: false, ..backup.clone() }),
+        policy: Some(Policy { created: Some(volume.created.clone()), ..policy }),
+    };
     agents::order(api, &agent, repository, work).await
 }
 
 async fn save_cluster(
     api: &Api,
-    backup: &Backup,
+    policy: Policy,
     repository: Repository,
 ) -> Result<Outcome, String> {
     // Without one it would lack the secrets, and agents with the same destination could read the authority's key.
     if !api.masters.read_state(|it| it.state().recovery_key().is_some()).unwrap_or(false) {
         return Err("it needs a recovery key: `meros master recovery-key` creates one".to_owned());
     }
+    let cluster = api.masters.read_state(|it| it.state().cluster().map(|it| it.id.to_string()));
+    let policy = Policy { created: cluster.ok().flatten(), ..policy };
     let saving = async {
         let restic = repository::on_this_host(api, repository).await?;
-        restic.open().await?;
+        let history = restic.prepare(CLUSTER).await?;
         let made = crate::backup::of(&api.masters, Some(&api.store), &api.identity.work_dir).await;
         let (data, _) = made.map_err(|it| it.to_string())?;
-        let saved = restic.save_file(CLUSTER, "cluster.backup", &data).await?;
-        Ok(Outcome { saved, error: restic.apply_retention(CLUSTER, backup).await.err() })
+        let new =
+            history.next(&policy, Contents { bytes: data.len() as u64, is_unprepared: false });
+        let saved = restic.save_file(&new, repository::CLUSTER_FILE, &data).await?;
+        Ok(restic.conclude(history, &policy, new, saved).await)
     };
     saving.await.map_err(|why: String| format!("on {}: {why}", api.identity.for_clients))
 }
@@ -139,12 +155,22 @@ fn record(
     let mut status = object.backup_status();
     let was_working = status.error.is_none();
     (status.runs, status.error) = (status.runs + 1, error_of(outcomes));
+    status.is_by_hand = false;
     if let Ok(all) = outcomes {
         status.saved.retain(|name, _| all.contains_key(name));
+        status.deleted.retain(|name, _| all.contains_key(name));
+        status.restored.retain(|name, _| all.contains_key(name));
         for (name, outcome) in all {
-            status.saved.extend(outcome.iter().map(|it| (name.clone(), it.saved.clone())));
+            let Ok(Outcome { saved, deleted, .. }) = outcome else { continue };
+            status.saved.insert(name.clone(), saved.clone());
+            if !deleted.is_empty() {
+                let snapshots = deleted.iter().rev().take(DELETED_NAMED_MAX).cloned().collect();
+                let deletion =
+                    Deletion { time: began.to_string(), count: deleted.len(), snapshots };
+                status.deleted.insert(name.clone(), deletion);
+            }
         }
-        if all.values().all(Result::is_ok) {
+        if all.values().all(|outcome| outcome.as_ref().is_ok_and(|it| !it.is_stale)) {
             status.last_success = Some(began.to_string());
         }
     }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::ZonedDateTime;
 use jiff::tz::TimeZoneDatabase;
-use meros_objects::kinds::backup::{Backup, Status};
-use meros_objects::{Event, Key};
+use meros_objects::kinds::backup::{Backup, Status, Verification};
+use meros_objects::kinds::pause::Pause;
+use meros_objects::{Event, Key, Table};
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
 use tokio::sync::Notify;
@@ -24,6 +25,40 @@ const OVERDUE_MIN: Duration = Duration::from_secs(600);
 const SLEEP_MAX: Duration = Duration::from_secs(600);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// What a backup does when it is due.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Task {
+    Save,
+    Verify,
+}
+
+/// The fields of a status that concern one [`Task`].
+pub(super) struct Progress<'a> {
+    pub(super) due: &'a mut String,
+    pub(super) is_by_hand: &'a mut bool,
+    pub(super) runs: u64,
+}
+
+impl Task {
+    pub(super) fn progress(self, status: &mut Status) -> Progress<'_> {
+        let Status { due, is_by_hand, runs, verification, .. } = status;
+        let (due, is_by_hand, runs) = match self {
+            Self::Save => (due, is_by_hand, *runs),
+            Self::Verify => {
+                (&mut verification.due, &mut verification.is_by_hand, verification.runs)
+            }
+        };
+        Progress { due, is_by_hand, runs }
+    }
+}
+
+impl Progress<'_> {
+    /// When the task starts, unless none is planned or the cluster's pause holds it.
+    pub(super) fn start(&self, table: &Table) -> Option<Timestamp> {
+        Timestamp::parse(self.due).filter(|_| *self.is_by_hand || table.pause().is_none())
+    }
+}
+
 /// # Errors
 /// The field of the spec and what is wrong with it.
 pub(crate) fn plan_next_run(
@@ -31,15 +66,31 @@ pub(crate) fn plan_next_run(
     status: &mut Status,
     now: Timestamp,
 ) -> Result<(), String> {
-    let due = time_after(spec, now)?;
-    status.overdue = time_after(spec, due)?.max(due + OVERDUE_MIN).to_string();
+    let after = |time| time_after(("cron", &spec.cron), &spec.time_zone, time);
+    let due = after(now)?;
+    status.overdue = after(due)?.max(due + OVERDUE_MIN).to_string();
     status.due = due.to_string();
+    Ok(())
+}
+
+/// # Errors
+/// The field of the spec and what is wrong with it.
+pub(crate) fn plan_next_verification(
+    spec: &Backup,
+    verification: &mut Verification,
+    now: Timestamp,
+) -> Result<(), String> {
+    verification.due = match spec.verify_cron.as_str() {
+        "" => String::new(),
+        cron => time_after(("verifyCron", cron), &spec.time_zone, now)?.to_string(),
+    };
     Ok(())
 }
 
 /// By the rules of jobs.
 fn time_after(
-    Backup { cron, time_zone, .. }: &Backup,
+    (field, cron): (&str, &str),
+    time_zone: &str,
     time: Timestamp,
 ) -> Result<Timestamp, String> {
     let zone = TimeZoneDatabase::bundled().get(time_zone);
@@ -55,7 +106,7 @@ fn time_after(
             let why = error
                 .to_string()
                 .replace("CronScheduler time search limit exceeded", "that time never comes");
-            format!("cron: {}; an example is 30 2 * * MON-FRI", why.trim_end_matches('.'))
+            format!("{field}: {}; an example is 30 2 * * MON-FRI", why.trim_end_matches('.'))
         },
     )
 }
@@ -82,6 +133,7 @@ pub(crate) async fn start_runs(api: Arc<Api>) {
             match events.recv().await {
                 Ok(Event::Put(object)) if object.backup().is_some() => wake(&mut all, &object.key),
                 Ok(Event::Put(_)) => {}
+                Ok(Event::Remove(key)) if key == Pause::key() => break,
                 Ok(Event::Remove(key)) => drop(all.remove(&key)),
                 Ok(Event::All(_)) | Err(_) => break,
             }
@@ -90,21 +142,33 @@ pub(crate) async fn start_runs(api: Arc<Api>) {
 }
 
 async fn follow(api: Arc<Api>, turns: Arc<Turns>, key: Key, changed: Arc<Notify>) {
-    let time_left = || {
-        let due =
-            api.objects().read(|it| Timestamp::parse(&it.table.get(&key)?.backup_status().due));
-        let now = Clock::start().now().wall.as_nanos();
-        due.map_or(SLEEP_MAX, |it| Duration::from_nanos(it.as_nanos().saturating_sub(now)))
+    // The task that is due, or else how long to wait.
+    let due_task = || {
+        let (start, task) = api.objects().read(|it| next_task(&it.table, &key)).ok_or(SLEEP_MAX)?;
+        match start.as_nanos().saturating_sub(Clock::start().now().wall.as_nanos()) {
+            0 => Ok(task),
+            left => Err(Duration::from_nanos(left).min(SLEEP_MAX)),
+        }
     };
     loop {
-        if !time_left().is_zero() {
+        if let Err(time_left) = due_task() {
             // Either way it is looked up again.
-            let _ = timeout(time_left().min(SLEEP_MAX), changed.notified()).await;
+            let _ = timeout(time_left, changed.notified()).await;
         } else if api.objects().catch_up().await.is_err() {
             sleep(RETRY_PAUSE).await;
-        } else if time_left().is_zero() {
+        } else {
             let _turn = turns.take(&key.namespace).await;
-            super::run::run(&api, &key).await;
+            match due_task() {
+                Ok(Task::Save) => super::run::run(&api, &key).await,
+                Ok(Task::Verify) => super::verify::verify(&api, &key).await,
+                Err(_) => {}
+            }
         }
     }
+}
+
+fn next_task(table: &Table, key: &Key) -> Option<(Timestamp, Task)> {
+    let mut status = table.get(key)?.backup_status();
+    let start = |task: Task| Some((task.progress(&mut status).start(table)?, task));
+    [Task::Save, Task::Verify].into_iter().filter_map(start).min()
 }

@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
+use meros_objects::kinds::backup::{Backup, Verification};
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Key, Kind, Object, Spec};
+use meros_proto::cluster_version::{ClusterVersion, Gate};
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::backup::scheduled::{CREDENTIALS_ID, destination_of, plan_next_run};
+use crate::backup::scheduled::{
+    CREDENTIALS_ID, destination_of, plan_next_run, plan_next_verification,
+};
 use crate::secrets::{Secrets, row_of};
 
 /// The most backups of a namespace other than `default`: their statuses grow without a check of its space.
@@ -30,15 +34,38 @@ impl Controller for Backups {
         if old.is_none() && is_full && table.rules(namespace).is_some() {
             return Err(ObjectError::Forbidden(format!("{namespace} has {BACKUPS_MAX} backups")));
         }
-        let mut status = new.backup_status();
-        let is_running = status.is_due(transaction.now);
-        plan_next_run(&spec, &mut status, transaction.now).map_err(ObjectError::Invalid)?;
-        // The end of the run plans the next.
-        if !is_running {
-            new.status = json!(status);
+        check_gates(table.cluster_version(), &spec)?;
+        let (mut status, now) = (new.backup_status(), transaction.now);
+        let mut planned = status.clone();
+        plan_next_run(&spec, &mut planned, now)
+            .and_then(|()| plan_next_verification(&spec, &mut planned.verification, now))
+            .map_err(ObjectError::Invalid)?;
+        // The end of a run or verification plans the next.
+        if !status.is_due(now) {
+            (status.due, status.overdue) = (planned.due, planned.overdue);
         }
+        if !status.verification.is_due(now) {
+            status.verification.due = planned.verification.due;
+        }
+        // What is known of the former repository says nothing of the new one.
+        if old.is_some_and(|old| old.destination != spec.destination) {
+            let Verification { due, is_by_hand, runs, .. } = status.verification;
+            status.verification = Verification { due, is_by_hand, runs, ..Verification::default() };
+            status.saved.clear();
+        }
+        new.status = json!(status);
         Ok(())
     }
+}
+
+/// Release 0.3.0 can't read a spec with these fields.
+fn check_gates(version: ClusterVersion, spec: &Backup) -> Result<(), ObjectError> {
+    let why = match version.require(Gate::BackupVerification) {
+        Err(refusal) if !spec.verify_cron.is_empty() => refusal.to_string(),
+        Err(_) if spec.may_shrink => "mayShrink: it needs `meros upgrade --finalize`".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(ObjectError::Conflict(why))
 }
 
 pub(super) struct Destinations(pub(super) Arc<Secrets>);

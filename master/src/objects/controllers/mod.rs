@@ -9,6 +9,7 @@ mod identity_provider;
 mod keyring;
 mod namespace;
 mod network;
+mod pause;
 mod quota_policy;
 mod route;
 mod secret;
@@ -94,6 +95,7 @@ pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(backup::Backups(Backup::KIND)),
         Box::new(backup::Backups(ClusterBackup::KIND)),
         Box::new(backup::Destinations(Arc::clone(secrets))),
+        Box::new(pause::Pauses),
         Box::new(namespace::Namespaces { objects, secrets: Arc::clone(secrets), has_members }),
         Box::new(network::Networks(Arc::clone(secrets))),
         Box::new(network::Rules),

@@ -9,6 +9,8 @@ use crate::{Kind, Object, Spec, Table, check_name};
 
 /// The most volumes of a backup, with all numbers.
 pub const BACKUP_VOLUMES_MAX: usize = 100;
+/// Stands for a volume's name in the backups of the cluster.
+pub const CLUSTER: &str = "cluster";
 
 /// The spec of a backup of volumes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -35,6 +37,12 @@ pub struct Backup {
     pub timeout_seconds: u32,
     /// A snapshot stays if any of these rules keeps it. Without rules, all stay.
     pub keep: BTreeMap<Keep, u16>,
+    /// It is normal for its volumes to be empty, or to shrink sharply.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_shrink: bool,
+    /// When it is verified, like `cron`. If it is empty, only on request.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub verify_cron: String,
 }
 
 /// The spec of a backup of the masters' state, which has no volumes and no commands.
@@ -60,14 +68,67 @@ pub struct Status {
     pub due: String,
     /// When that run should have ended.
     pub overdue: String,
+    /// A user has asked for that run, so it deletes nothing, and no pause holds it.
+    #[serde(rename = "byHand", skip_serializing_if = "std::ops::Not::not")]
+    pub is_by_hand: bool,
     /// How many have ended.
     pub runs: u64,
-    /// The start of the last run that saved everything.
+    /// The start of the last run that saved current data of all volumes.
     pub last_success: Option<String>,
     /// What went wrong in the last run.
     pub error: Option<String>,
     /// The last snapshot of each volume.
     pub saved: BTreeMap<String, Saved>,
+    /// What retention has deleted last of each volume.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub deleted: BTreeMap<String, Deletion>,
+    /// When a restore has last replaced each volume's data.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub restored: BTreeMap<String, String>,
+    /// Its checks and trial restores.
+    #[serde(skip_serializing_if = "Verification::is_unused")]
+    pub verification: Verification,
+}
+
+/// The status of a backup's verifications. The fields mean what those of [`Status`] do.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Verification {
+    /// Empty if none is planned.
+    pub due: String,
+    /// No pause holds it.
+    #[serde(rename = "byHand", skip_serializing_if = "std::ops::Not::not")]
+    pub is_by_hand: bool,
+    /// How many have ended.
+    pub runs: u64,
+    /// The start of the last one that found no fault.
+    pub last_success: Option<String>,
+    /// What went wrong in the last one. Meanwhile retention deletes nothing.
+    pub error: Option<String>,
+    /// The snapshot of each volume that the last success has restored.
+    pub restored: BTreeMap<String, Saved>,
+}
+
+/// The snapshots of a volume that one run has deleted.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Deletion {
+    /// The start of that run.
+    pub time: String,
+    /// How many it has deleted.
+    pub count: usize,
+    /// The newest of them. The leader's log has all.
+    pub snapshots: Vec<DeletedSnapshot>,
+}
+
+/// A snapshot that no longer exists.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeletedSnapshot {
+    /// Its short id.
+    pub id: String,
+    /// When it was made.
+    pub time: String,
 }
 
 /// A snapshot that a run has made.
@@ -78,6 +139,41 @@ pub struct Saved {
     pub snapshot: String,
     /// The size of its files.
     pub bytes: u64,
+    /// Why it may lack the data that its user expects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<Warning>,
+}
+
+/// A doubt about a volume's latest snapshot.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Warning {
+    /// Its kind.
+    pub concern: Concern,
+    /// A sentence about the volume.
+    pub detail: String,
+}
+
+/// The kinds of a [`Warning`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Concern {
+    /// The volume has no file with any content.
+    Empty,
+    /// It has recently become a new volume under the old name.
+    Replaced,
+    /// It has recently lost more than half of its size.
+    Shrunk,
+}
+
+impl Concern {
+    /// The state of its backup in lists.
+    pub fn state(self) -> &'static str {
+        match self {
+            Self::Empty => "empty",
+            Self::Replaced => "replaced",
+            Self::Shrunk => "shrunk",
+        }
+    }
 }
 
 impl Default for Backup {
@@ -92,11 +188,25 @@ impl Default for Backup {
             command_timeout_seconds: 600,
             timeout_seconds: 6 * 3_600,
             keep: BTreeMap::new(),
+            may_shrink: false,
+            verify_cron: String::new(),
         }
     }
 }
 
 impl Backup {
+    /// Whether it saves the volume with this name.
+    pub fn covers(&self, volume: &str) -> bool {
+        self.volumes.iter().any(|wanted| Self::means(wanted, volume))
+    }
+
+    /// Whether `volume` is the `wanted` one, or that with a number.
+    pub(super) fn means(wanted: &str, volume: &str) -> bool {
+        let is_number =
+            |rest: &str| rest.strip_prefix('-').is_some_and(|it| it.parse::<u32>().is_ok());
+        volume.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || is_number(rest))
+    }
+
     /// The masters check the schedule.
     fn validate_common(&self) -> Result<(), String> {
         check_name(&self.destination).map_err(|why| format!("destination: {why}"))?;
@@ -159,17 +269,20 @@ impl Status {
         Timestamp::parse(&self.overdue).is_some_and(|it| it <= now)
     }
 
-    /// A state that needs attention, with its explanation.
-    pub fn trouble(&self, now: Timestamp) -> Option<(&'static str, String)> {
-        match self.is_overdue(now) {
-            true => Some(("overdue", format!("the run of {} has not ended", self.due))),
-            false => self.error.clone().map(|it| ("failed", it)),
-        }
-    }
-
     /// The size of the files in the last snapshots.
     pub fn bytes(&self) -> u64 {
         self.saved.values().fold(0, |sum, it| sum.saturating_add(it.bytes))
+    }
+}
+
+impl Verification {
+    /// Whether one is under way, or waits for its turn.
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        Timestamp::parse(&self.due).is_some_and(|it| it <= now)
+    }
+
+    fn is_unused(&self) -> bool {
+        *self == Self::default()
     }
 }
 
@@ -198,6 +311,7 @@ mod tests {
 
     use super::*;
     use crate::kinds::backup_destination::Destination;
+    use crate::kinds::pause::Pause;
 
     #[test]
     fn the_stored_samples_are_read_completely() {
@@ -208,7 +322,13 @@ mod tests {
             assert_eq!(json!([it.backup(), it.backup_status()]), json!([it.spec, it.status]));
         }
         let status = backups[0].backup_status();
-        let trouble = |time| status.trouble(Timestamp::parse(time).unwrap()).map(|it| it.0);
-        assert_eq!([trouble(&status.due), trouble(&status.overdue)], [None, Some("overdue")]);
+        let is_overdue = |time| status.is_overdue(Timestamp::parse(time).unwrap());
+        assert_eq!([is_overdue(&status.due), is_overdue(&status.overdue)], [false, true]);
+
+        let sample = include_str!("../../../../tests/formats/0.4.0/backup-objects.json");
+        let [pause, backup]: [Object; 2] = serde_json::from_str(sample).unwrap();
+        assert_eq!((json!(pause.spec::<Pause>()), pause.key), (pause.spec, Pause::key()));
+        let read = json!([backup.backup(), backup.backup_status()]);
+        assert_eq!(read, json!([backup.spec, backup.status]));
     }
 }

@@ -3,6 +3,7 @@
 pub mod acme;
 pub mod backup;
 pub mod backup_destination;
+pub mod backup_health;
 pub mod certificate;
 pub mod cluster_version;
 pub mod domain;
@@ -13,6 +14,7 @@ pub mod network;
 pub mod network_host;
 pub mod network_pool;
 pub mod network_rule;
+pub mod pause;
 pub mod quota_policy;
 pub mod route;
 pub mod secret;
@@ -43,6 +45,7 @@ pub const ALL: &[Kind] = &[
     network_pool::NetworkPool::KIND,
     network_rule::NetworkRule::KIND,
     quota_policy::QuotaPolicy::KIND,
+    pause::Pause::KIND,
     route::Route::KIND,
     token::Token::KIND,
     user_group::UserGroup::KIND,

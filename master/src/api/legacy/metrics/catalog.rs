@@ -428,6 +428,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric::new("backups/{backup}/size_bytes", Gauge, "Size of the files in its last snapshots."),
     Metric::new("backups/{backup}/failed", Gauge, "1 if a backup's last run has failed."),
     Metric::new("backups/{backup}/overdue", Gauge, "1 if a backup's run should have ended."),
+    Metric::new("backups/{backup}/needs_attention", Gauge, "1 if the status lists a backup."),
     Metric::new("state_store/size_bytes", Gauge, "Size of the frameworks' keys and values."),
     Metric::new(
         "state_store/history_revisions",

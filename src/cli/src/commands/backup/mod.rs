@@ -3,10 +3,11 @@
 mod destination;
 pub(super) mod list;
 mod settings;
+mod snapshots;
 
-use meros_draft::json::{items, text};
-use meros_objects::Spec;
+use meros_draft::json::text;
 use meros_objects::kinds::backup::{Backup, ClusterBackup, Status};
+use meros_objects::{Object, Spec};
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
@@ -18,7 +19,6 @@ use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};
 use crate::output::print::with_progress;
-use crate::output::table::Table;
 use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Subcommand)]
@@ -45,8 +45,10 @@ pub(crate) enum Order {
         #[command(flatten)]
         format: Format,
     },
-    /// Run a backup now, and wait for its end
+    /// Run a backup now, and wait for its end. This deletes no snapshot
     Run(Named),
+    /// Check all data of a backup, and restore its latest snapshots into scratch volumes
+    Verify(Named),
     /// List the snapshots of a backup
     Snapshots {
         #[command(flatten)]
@@ -111,6 +113,12 @@ impl Named {
         self.place.objects(if self.of_cluster { ClusterBackup::KIND } else { Backup::KIND })
     }
 
+    /// Starts a run or a verification, and returns the status after it.
+    async fn start(&self, route: &str, label: &str) -> Result<Status, Failure> {
+        let status = with_progress(label, self.call(route, Some(json!({})))).await?;
+        serde_json::from_value(status).map_err(|it| Failure::new(it.to_string()))
+    }
+
     /// `route` may end with parameters. With a body it is a POST.
     async fn call(&self, route: &str, body: Option<Value>) -> Result<Value, Failure> {
         let (name, namespace) = (encoded(&self.name), encoded(self.place.namespace()));
@@ -129,51 +137,69 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             let new = backup.objects().create(&backup.name, spec).await?;
             let due = minute(text(&new.status["due"]));
             outln!("{} is created, and runs at {due}; try it now with `meros backup run`", new.key);
+            warn_of_definition(&backup, &new).await;
             Ok(())
         }
         Order::Update(Definition { backup, settings }) => {
             let mut object = backup.objects().get(&backup.name).await?;
             let old = object.backup().ok_or_else(|| Failure::new("it is of a later release"))?;
             (object.spec, object.status) = (json!(settings.apply(old)), Value::Null);
-            outln!("{} is updated", backup.objects().put(&backup.name, &json!(object)).await?.key);
+            let new = backup.objects().put(&backup.name, &json!(object)).await?;
+            outln!("{} is updated", new.key);
+            warn_of_definition(&backup, &new).await;
             Ok(())
         }
         Order::Show { backup, format } => backup.objects().show(&backup.name, format).await,
         Order::Run(backup) => run_now(&backup).await,
-        Order::Snapshots { backup, agent, format } => snapshots(&backup, agent, format).await,
+        Order::Verify(backup) => verify(&backup).await,
+        Order::Snapshots { backup, agent, format } => {
+            snapshots::print(&backup, agent, format).await
+        }
         Order::Restore(flags) => restore(flags).await,
         Order::Remove(backup) => backup.objects().remove(&[backup.name]).await,
         Order::Destination(order) => destination::run(order).await,
     }
 }
 
+/// A backup may be defined before its volumes. `meros status` goes on naming what this does.
+async fn warn_of_definition(backup: &Named, stored: &Object) {
+    let Ok(objects) = list::read(&Api::master(&backup.place.cluster.master)).await else { return };
+    let spec = stored.backup().unwrap_or_default();
+    for name in objects.missing_volumes(&stored.key.namespace, &spec) {
+        errln!("warning: there is no volume {name}, so runs fail until it exists");
+    }
+    if let Some(notice) = objects.pause_notice() {
+        errln!("warning: {}", escape(&notice));
+    }
+}
+
 async fn run_now(backup: &Named) -> Result<(), Failure> {
-    let status = with_progress("backing up", backup.call("/backups/run?", Some(json!({})))).await?;
-    let status: Status =
-        serde_json::from_value(status).map_err(|it| Failure::new(it.to_string()))?;
+    let status = backup.start("/backups/run?", "backing up").await?;
     if let Some(why) = status.error {
         return Err(Failure::new(format!("the backup {} has failed: {why}", backup.name)));
     }
     for (name, it) in status.saved {
         outln!("{name} is saved as snapshot {}, {}", escape(&it.snapshot), list::size(it.bytes));
+        if let Some(warning) = it.warning {
+            errln!("warning: {name}: {}", escape(&warning.detail));
+        }
     }
     Ok(())
 }
 
-async fn snapshots(backup: &Named, agent: Option<String>, format: Format) -> Result<(), Failure> {
-    let route = format!("/backups/snapshots?agent={}&", encoded(&agent.unwrap_or_default()));
-    let all = backup.call(&route, None).await?;
-    if format.is_data() {
-        format.print(&all);
-        return Ok(());
+async fn verify(backup: &Named) -> Result<(), Failure> {
+    let verification = backup.start("/backups/verify?", "verifying").await?.verification;
+    if let Some(why) = verification.error {
+        return Err(Failure::new(format!("the verification of {} has failed: {why}", backup.name)));
     }
-    let mut table = Table::new(&["SNAPSHOT", "OF", "TIME"]);
-    for [id, volume, time] in
-        items(&all).map(|it| ["id", "volume", "time"].map(|key| text(&it[key])))
-    {
-        table.row(vec![format!("{id:.8}"), volume.to_owned(), minute(time)]);
+    outln!("the repository has no errors");
+    for (name, it) in verification.restored {
+        outln!(
+            "{name} can be restored from snapshot {}, {}",
+            escape(&it.snapshot),
+            list::size(it.bytes)
+        );
     }
-    table.print("no snapshots");
     Ok(())
 }
 
@@ -187,6 +213,9 @@ async fn restore(flags: Restore) -> Result<(), Failure> {
         "{}",
         escape(&format!("volume {name} is restored on {host}, from snapshot {id:.8} of {time}"))
     );
+    if let Some(note) = done["snapshot"]["note"].as_str() {
+        errln!("warning: snapshot {:.8}: {}", escape(id), escape(note));
+    }
     Ok(())
 }
 

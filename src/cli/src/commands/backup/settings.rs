@@ -31,7 +31,7 @@ pub(crate) struct Settings {
     /// The backup of a volume has failed after this time [default: 6h]
     #[arg(long, value_name = "TIME", value_parser = units::duration)]
     time_limit: Option<Duration>,
-    /// Keep the last N snapshots of each volume. 0 removes a rule, and without rules all are kept
+    /// Keep the last N snapshots of each volume. 0 removes a rule, and without rules all are kept. Those of the last 48 hours always are
     #[arg(long, value_name = "N")]
     keep_last: Option<u16>,
     /// Keep the last snapshot of each of N days
@@ -43,6 +43,12 @@ pub(crate) struct Settings {
     /// Keep the last snapshot of each of N months
     #[arg(long, value_name = "N")]
     keep_monthly: Option<u16>,
+    /// It is normal for its volumes to be empty, or to lose more than half of their size
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    may_shrink: Option<bool>,
+    /// When `meros backup verify` runs by itself, such as @weekly; '' for never [default: never]
+    #[arg(long, value_name = "CRON")]
+    verify_cron: Option<String>,
 }
 
 impl Settings {
@@ -73,6 +79,8 @@ impl Settings {
                 .map_or(old.command_timeout_seconds, seconds),
             timeout_seconds: self.time_limit.map_or(old.timeout_seconds, seconds),
             keep: old.keep,
+            may_shrink: self.may_shrink.unwrap_or(old.may_shrink),
+            verify_cron: self.verify_cron.unwrap_or(old.verify_cron),
         }
     }
 }

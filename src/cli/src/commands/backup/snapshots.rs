@@ -1,0 +1,46 @@
+//! `meros backup snapshots`: what a repository has, and what retention has deleted last.
+
+use meros_draft::json::{items, text};
+use meros_objects::kinds::backup::Deletion;
+
+use super::list::size;
+use super::{Named, minute};
+use crate::client::session::encoded;
+use crate::failure::Failure;
+use crate::output::format::Format;
+use crate::output::table::Table;
+use crate::output::terminal::escape;
+
+pub(super) async fn print(
+    backup: &Named,
+    agent: Option<String>,
+    format: Format,
+) -> Result<(), Failure> {
+    let route = format!("/backups/snapshots?agent={}&", encoded(&agent.unwrap_or_default()));
+    let all = backup.call(&route, None).await?;
+    if format.is_data() {
+        format.print(&all);
+        return Ok(());
+    }
+    let mut table = Table::new(&["SNAPSHOT", "OF", "TIME", "SIZE", "NOTE"]);
+    for snapshot in items(&all) {
+        let [id, volume, time, note] =
+            ["id", "volume", "time", "note"].map(|key| text(&snapshot[key]));
+        let size = snapshot["bytes"].as_u64().map(size).unwrap_or_default();
+        table.row(vec![format!("{id:.8}"), volume.into(), minute(time), size, note.into()]);
+    }
+    table.print("no snapshots");
+    for (volume, deletion) in backup.objects().get(&backup.name).await?.backup_status().deleted {
+        errln!("{}", escape(&describe(&volume, &deletion)));
+    }
+    Ok(())
+}
+
+fn describe(volume: &str, Deletion { time, count, snapshots }: &Deletion) -> String {
+    let mut names =
+        Vec::from_iter(snapshots.iter().map(|it| format!("{} of {}", it.id, minute(&it.time))));
+    if *count > names.len() {
+        names.push(format!("and {} older ones", count - names.len()));
+    }
+    format!("{volume}: the run of {} deleted snapshot {}", minute(time), names.join(", "))
+}
