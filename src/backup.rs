@@ -13,6 +13,9 @@ use meros_sdk::http::Method;
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
 
+const PAUSED: &str =
+    "backups, scheduled jobs and ACME orders are paused until `meros master resume`";
+
 /// Arguments of `meros master backup`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Backup {
@@ -130,8 +133,10 @@ pub(crate) fn restore_into(
     let copy = fs::read(file).map_err(|error| failed(&error))?;
     warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
     let key = key_file.map(read_key).transpose()?;
-    as_owner_of(work_dir, || backup::restore(work_dir, &copy, key.as_ref()))?
-        .map_err(|error| failed(&error))
+    let invalidated = as_owner_of(work_dir, || backup::restore(work_dir, &copy, key.as_ref()))?
+        .map_err(|error| failed(&error))?;
+    outln!("{PAUSED}; in a drill, leave them paused");
+    Ok(invalidated)
 }
 
 /// Runs `work` as the owner of a work directory, if this is root. The master couldn't open root's files.
@@ -182,6 +187,7 @@ pub(crate) fn recover(master: &Stopped, is_sure: bool) -> Result<(), Failure> {
         rescued.agents,
         rescued.former.display()
     );
+    outln!("{PAUSED}");
     Ok(())
 }
 

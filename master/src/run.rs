@@ -225,6 +225,8 @@ async fn run_role(
     let following = AbortOnDropHandle::new(tokio::spawn(async {
         tokio::join!(following, OptionFuture::from(checking));
     }));
+    let paused = crate::objects::pause_if_restored(&objects, work_dir.path()).await;
+    paused.map_err(|error| RunError::Objects(error.to_string()))?;
     let member = meros_access::Member {
         audience: Audience::Master,
         identities: identities.clone(),

@@ -258,6 +258,8 @@ async fn a_cluster_is_recovered_from_one_master_or_from_a_backup() {
         let shown = master.api.get("/weights").await;
         assert_eq!(text(&shown[0]["role"]), "important", "{shown}");
         assert_eq!(list(&master.api.get("/masters").await["masters"]).len(), 1);
+        let first_page = master.api.send(meros_sdk::http::Method::GET, "/ui", "").await.text;
+        assert!(first_page.contains("meros master resume"), "{first_page}");
         // The certificate authority is still the same.
         let (token, _) = for_agents.split_once('@').expect("it was printed so");
         let (join, agent) = (format!("{token}@{}", master.address()), format!("agent-{number}"));

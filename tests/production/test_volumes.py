@@ -114,13 +114,38 @@ class Volumes(Hosts):
         # Nobody has asked for this run.
         wait_for("a scheduled run", lambda: json.loads(meros(one, "backup show masters --cluster --json"))["status"]["lastSuccess"], 120)
         meros(one, "backup update masters --cluster --cron @yearly")
+        tick = {"id": "tick", "schedules": [{"repeat": "R//PT2S"}], "task": {"cmd": "true"}}
+        one.run(f"echo '{json.dumps(tick)}' >~/tick.json; {MEROS} submit ~/tick.json")
         meros(one, "backup run masters --cluster")
+        saved = self.snapshots_of_the_masters()
         before = tasks(one, "shop/db")
         one.stop(SETUP)
         one.run(f"rm -r /var/lib/meros/master ~/.config; echo {key} >~/key")
         one.run(f"restic -r {self.vault}/_cluster/masters -p ~/password dump latest cluster.backup >~/backup")
         one.start(SETUP, f"{MEROS} init --foreground --restore ~/backup --recovery-key-file ~/key")
         wait_until_ready(one, times=2)
+        self.assertIn("paused until `meros master resume`", one.log(SETUP))
+        ticks = self.last_tick()
         # That needs the schedule, the destination's password, and the volume's agent.
         self.assertIn("pgcopy is saved", meros(one, "backup run db -n shop"))
         self.assertEqual(tasks(one, "shop/db"), before)
+        self.assertIn("cluster can be restored", meros(one, "backup verify masters --cluster"))
+        self.assert_refused(one, "backup run masters --cluster", "this cluster is paused")
+
+        # The restored state has the run that saved it as due.
+        self.assertEqual((self.snapshots_of_the_masters(), self.last_tick()), (saved, ticks))
+        self.tokens["shop"] = meros(one, "token create admin -n shop --policy admin").strip()
+        self.assertIn("the masters were restored", self.member("shop", "status"))
+        self.assertRaisesRegex(AssertionError, "Not authorized", self.member, "shop", "master resume")
+        meros(one, "master resume")
+        wait_for("a scheduled job", lambda: self.last_tick() != ticks)
+        wait_for("the run that was due", lambda: len(self.snapshots_of_the_masters()) > len(saved))
+        self.assertEqual(self.snapshots_of_the_masters()[:-1], [*saved[:-1], saved[-1] | {"note": "kept: the last before it was restored"}])
+
+    def snapshots_of_the_masters(self) -> list[dict[str, object]]:
+        return json.loads(meros(self.one, "backup snapshots masters --cluster --json"))
+
+    def last_tick(self) -> int | None:
+        """The number of the scheduled job's last run."""
+        run = json.loads(eventually(self.one, f"{MEROS} job show tick --json"))["status"]["lastRun"]
+        return run and run["id"]

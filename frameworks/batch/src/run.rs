@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join};
 use meros_batch_core::{BadRow, Batch, Effect, FRAMEWORK_ROW, Input, Row};
+use meros_objects::kinds::pause::Pause;
+use meros_objects::{Kind, Spec};
 use meros_plugin_api::Plugins;
 use meros_proto::ids::FrameworkId;
 use meros_proto::time::Now;
@@ -52,6 +54,7 @@ impl Framework for BatchFramework {
         preview_path: "/v1/batch/preview",
     };
     const USES_JOURNAL: bool = true;
+    const OPTIONAL_KINDS: &'static [Kind] = &[Pause::KIND];
     type Core = Batch;
     type Input = Input;
     type Record = Row;
@@ -92,6 +95,9 @@ impl Framework for BatchFramework {
         core.set_name(&service.framework_name);
         if term.gate.is_cluster() {
             core.require_namespaces();
+        }
+        if service.state != meros_service::StateIn::File {
+            core.await_objects();
         }
         core.set_chronos_recipients(notify.chronos_hooks().map(|(to, ..)| to).collect());
         let master = Arc::new(MasterClient::new(Arc::clone(&term.master)));

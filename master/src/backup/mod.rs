@@ -51,6 +51,8 @@ pub enum BackupError {
     OtherKey(Recipient),
     #[error("write the keys: {0}")]
     Keys(io::Error),
+    #[error("record the pause of schedules: {0}")]
+    Pause(io::Error),
     #[error(transparent)]
     WorkDir(#[from] WorkDirError),
     #[error("{} has a registry already: choose another with --work-dir", .0.display())]
@@ -227,6 +229,7 @@ pub fn restore(
             objects::is_token(key)
         })?;
     }
+    objects::PauseCause::Restore.record(held.path()).map_err(BackupError::Pause)?;
     raft::create_single(&held, &state)?;
     Ok(invalidated)
 }
@@ -244,6 +247,7 @@ pub fn recover(work_dir: &Path) -> Result<RecoveredMaster, BackupError> {
     if !raft::has_registry(&held) {
         return Err(BackupError::NoRegistry(work_dir.to_owned()));
     }
+    objects::PauseCause::Recovery.record(held.path()).map_err(BackupError::Pause)?;
     let (state, former) = raft::recover_as_single(&held)?;
     let cluster = state.cluster().map(|cluster| cluster.id.to_string()).unwrap_or_default();
     Ok(RecoveredMaster { cluster, agents: state.admitted().len(), former })

@@ -1,10 +1,13 @@
 //! Certificates by ACME.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 
 use super::pebble::Pebble;
 use super::self_signed;
 use super::site::{Gateway, Site, loopback_address};
+use crate::access::send;
 use crate::masters::{CHANGING, leader};
 use crate::wait::until;
 
@@ -71,7 +74,7 @@ async fn two_gateways_share_one_order_by_either_challenge_and_outlast_the_author
 }
 
 #[tokio::test]
-async fn a_short_certificate_is_renewed_by_itself() {
+async fn a_short_certificate_is_ordered_after_a_pause_and_renewed_by_itself() {
     if Pebble::is_missing() {
         return;
     }
@@ -80,7 +83,16 @@ async fn a_short_certificate_is_renewed_by_itself() {
     let pebble = Pebble::start(&site.home, &gateway.ip, 15).await;
     site.serve("/web").await;
     site.admin("route create a --domain a.test --to web").await;
+    let token = site.admin("token create root --policy cluster-admin").await;
+    let (master, bearer) = (&site.masters[0].api, format!("Bearer {token}"));
+    let pause = r#"{"spec": {"reason": "a drill"}}"#;
+    assert_eq!(send(master, &bearer, "PUT /objects/pauses/schedules", pause).await.0, 201);
     site.admin(&pebble.set()).await;
+    // No event marks an order that isn't placed. A leader takes at most this long to begin one.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!(pebble.orders(), 0);
+    site.says("status", "a drill: backups, scheduled jobs and ACME orders are paused").await;
+    site.admin("master resume").await;
     let first = serial(&site, &gateway, "a.test", "").await;
     serial(&site, &gateway, "a.test", &first).await;
     site.stop(&[]).await;

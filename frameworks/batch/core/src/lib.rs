@@ -34,6 +34,7 @@ mod every_agent;
 mod jobs;
 mod namespaces;
 pub mod notices;
+mod pause;
 mod queue;
 mod reports;
 mod reserves;

@@ -98,6 +98,8 @@ pub struct Batch {
     pub(crate) claims: Claims<String>,
     pub(crate) awaited_claims: AwaitedClaims,
     pub(crate) requires_namespaces: bool,
+    pub(crate) awaits_objects: bool,
+    pub(crate) is_paused: bool,
     pub(crate) jobs: BTreeMap<String, Job>,
     /// Parent and child.
     pub(crate) edges: BTreeSet<(String, String)>,
@@ -136,6 +138,8 @@ impl Batch {
             claims: Claims::new("", "job"),
             awaited_claims: AwaitedClaims::new(),
             requires_namespaces: false,
+            awaits_objects: false,
+            is_paused: false,
             jobs: BTreeMap::new(),
             edges: BTreeSet::new(),
             open_rounds: OpenRounds::default(),
@@ -217,6 +221,7 @@ impl Batch {
             MasterEvent::Objects(event) => {
                 let was_waiting = self.awaits_namespaces();
                 let changed = self.objects.apply(&event);
+                self.follow_pause();
                 self.namespaces_changed(&changed, was_waiting);
                 self.secrets_changed(&event, &changed);
                 self.volume_facts_changed(&changed);
@@ -229,6 +234,8 @@ impl Batch {
 
     fn timer_due(&mut self, timer: Timer) {
         match timer {
+            // The end of the pause sets the timer again.
+            Timer::Schedule(_) if self.is_paused => {}
             Timer::Schedule(job) => self.fire_schedules(&job),
             // A job that others depend on stays.
             Timer::DeleteJob(job) => drop(self.delete_job(&job, false)),

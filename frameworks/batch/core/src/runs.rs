@@ -46,6 +46,7 @@ impl Batch {
             _ if !run.wants_offer() => None,
             _ if job.spec.suspended => Some("the job is suspended".into()),
             _ if !self.is_connected => Some("there is no connection to the master".into()),
+            _ if self.is_held_by_pause(run) => self.objects.table().pause_notice(),
             _ if secret.is_some() || self.other_volume(&run.info.spec).is_some() => None,
             _ if self.space.holds(run) => {
                 Some("its namespace is at the limit store-bytes: one index at a time".into())
@@ -107,6 +108,7 @@ impl Batch {
             .filter(|run| run.wants_offer() && !self.jobs[&run.info.spec.id].spec.suspended)
             .filter(|run| self.absent_secret(&run.info.spec).is_none())
             .filter(|run| self.other_volume(&run.info.spec).is_none())
+            .filter(|run| !self.is_held_by_pause(run))
             .filter(|run| !self.space.holds(run));
         match run {
             Some(run) => self.queue.add(&run.info, || self.avoidance.avoided(id)),

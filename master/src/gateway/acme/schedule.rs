@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use super::{order, remove_value, store_value};
 use crate::gateway::handle::{Gateways, now};
-use crate::objects::{ObjectError, Transaction};
+use crate::objects::{ObjectError, Transaction, until_resumed};
 
 /// Gateways find a new leader in this time. One that is missing couldn't answer a challenge.
 const START_PAUSE: Duration = Duration::from_secs(3);
@@ -32,6 +32,7 @@ pub(crate) async fn keep_certificates(gateways: Arc<Gateways>) {
     let (mut tasks, mut running) = (JoinSet::<String>::new(), BTreeMap::new());
     loop {
         gateways.until(Routing::is_complete).await;
+        until_resumed(gateways.secrets.objects()).await;
         while let Some(ended) = tasks.try_join_next() {
             running.remove(&ended.unwrap_or_default());
         }

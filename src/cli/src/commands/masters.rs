@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use meros_draft::json::items;
+use meros_objects::Spec;
+use meros_objects::kinds::pause::Pause;
 use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::objects::Objects;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::failure::Failure;
@@ -42,6 +45,11 @@ pub(crate) enum Order {
     },
     /// Replace the certificate authority. Masters and agents renew their certificates automatically
     RenewCa {
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Resume backups, scheduled jobs and ACME orders, which a restore or recovery has paused
+    Resume {
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -93,6 +101,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             return tokens(change, ttl, &cluster, format).await;
         }
         Order::RenewCa { cluster } => return renew_authority(&cluster).await,
+        Order::Resume { cluster } => return resume(&cluster).await,
     };
     let Which { which, confirmation, cluster } = which;
     let master = Api::master(&cluster.master);
@@ -107,6 +116,17 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     let (path, body) = (format!("/masters/{path}"), json!({ "master": found.id }));
     master.call(Method::POST, &path, Some(&body)).await?;
     outln!("master {} {done}", found.address);
+    Ok(())
+}
+
+async fn resume(cluster: &Cluster) -> Result<(), Failure> {
+    let pauses = Objects::new(&cluster.master, Pause::KIND, None);
+    if pauses.all().await?.is_empty() {
+        outln!("nothing is paused");
+    } else {
+        pauses.delete(&Pause::key().name).await?;
+        outln!("backups, scheduled jobs and ACME orders are resumed");
+    }
     Ok(())
 }
 

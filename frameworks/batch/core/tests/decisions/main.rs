@@ -5,6 +5,7 @@ mod crashes;
 mod formats;
 mod networks;
 mod notices;
+mod pause;
 mod rounds;
 mod runs;
 mod schedules;
