@@ -115,7 +115,7 @@ class Volumes(Hosts):
         wait_for("a scheduled run", lambda: json.loads(meros(one, "backup show masters --cluster --json"))["status"]["lastSuccess"], 120)
         meros(one, "backup update masters --cluster --cron @yearly")
         tick = {"id": "tick", "schedules": [{"repeat": "R//PT2S"}], "task": {"cmd": "true"}}
-        one.run(f"echo '{json.dumps(tick)}' >~/tick.json; {MEROS} submit ~/tick.json")
+        one.run(f"echo '{json.dumps(tick)}' >~/tick.json; {MEROS} job submit ~/tick.json")
         meros(one, "backup run masters --cluster")
         saved = self.snapshots_of_the_masters()
         before = tasks(one, "shop/db")
