@@ -71,6 +71,8 @@ services:
       ETCD_NAME: "etcd-{{.Task.Slot}}"
       ETCD_DATA_DIR: /data/etcd
       ETCD_INITIAL_CLUSTER: etcd-0=http://etcd-0:2380,etcd-1=http://etcd-1:2380,etcd-2=http://etcd-2:2380
+      # `existing` lets a member with a new volume join: see "Replace a member of etcd" in docs/ordered-apps.md.
+      ETCD_INITIAL_CLUSTER_STATE: ${ETCD_CLUSTER_STATE:-new}
       ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd-{{.Task.Slot}}:2380"
       ETCD_ADVERTISE_CLIENT_URLS: "http://etcd-{{.Task.Slot}}:2379"
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380

@@ -10,7 +10,7 @@ import unittest
 from pathlib import Path
 
 from cluster import IMAGES, MEROS, ROOT, SETUP, join_tokens, wait_for, wait_until_ready
-from test_setup import Hosts, meros
+from test_setup import Hosts, eventually, meros
 
 CLIENT = Path(__file__).with_name("database_client.py")
 VARIABLES = "PATRONI_IMAGE=patroni ETCD_IMAGE=etcd ZOOKEEPER_IMAGE=zookeeper POSTGRES_PASSWORD=secret"
@@ -30,6 +30,29 @@ class Databases(Hosts):
     @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
     def test_etcd(self):
         self.run_through_faults("etcd", "etcd", change="ETCD_SNAPSHOT_COUNT=50000")
+
+    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    def test_a_lost_member_of_etcd_is_replaced(self) -> None:
+        """The steps are those of docs/ordered-apps.md."""
+        self.project, self.service, self.app = "etcd", "etcd", "/etcd/etcd"
+        with self.logs_on_failure(), self.output_on_failure():
+            self.set_up()
+            self.recover()
+            before, lost = self.ids(), self.members()[2]["host"]
+            next(it for it in self.agents if it.address == lost).switch_off()
+            meros(self.one, f"agent remove {lost} --yes")
+            self.writes_go_on()
+
+            def etcdctl(line: str) -> str:
+                return eventually(self.one, f"{MEROS} exec etcd/etcd/0 -- etcdctl {line}")
+
+            member = next(it for it in etcdctl("member list").splitlines() if " etcd-2," in it)
+            etcdctl(f"member remove {member.split(',')[0]}")
+            etcdctl("member add etcd-2 --peer-urls http://etcd-2:2380")
+            meros(self.one, "app remove etcd/etcd --yes")
+            meros(self.one, "volume remove etcd_data-2 --yes")
+            self.up("ETCD_CLUSTER_STATE=existing")
+            self.recover(replaced=before)
 
     def run_through_faults(self, project, service, change):
         self.project, self.service, self.app = project, service, f"/{project}/{service}"
