@@ -1,17 +1,24 @@
 //! The cluster's volumes: what describes one ([`Volume`]), where it is ([`Status`]), and how a task names it
-//! ([`Reference`]). This crate knows no store and no files.
+//! ([`Reference`]). A [`Ledger`] decides among the copies on the disks, and keeps the trash.
+//! This crate knows no store and no files.
 
+mod copies;
 pub mod csi;
 mod databases;
 mod identity;
+mod ledger;
 mod moves;
 mod reference;
 mod spec;
 mod status;
 mod writers;
 
+pub use copies::{Conflict, DiskCopy, Found, History};
 pub use databases::{database_with_files, expected_database};
 pub use identity::accept_command;
+pub use ledger::{
+    Cause, CopyOrder, Discarded, Ledger, Named, Refusal, Removal, Report, TRASH_SECONDS,
+};
 pub use moves::{Move, MoveOrder, TOGETHER_MAX, advance_moves};
 pub use reference::{DRIVER, Reference, add_grants, is_reference, remove_grants};
 pub use spec::{LOCAL, Storage, Volume, check_name};

@@ -85,6 +85,7 @@ impl Status {
     /// # Errors
     /// It has nothing to move there, or has another move.
     pub fn begin_move(&mut self, id: &str, agent: &str, keep_seconds: u32) -> Result<(), String> {
+        self.trouble().map_or(Ok(()), Err)?;
         let home = self.agent.as_ref().filter(|_| self.generation > 0).ok_or("has no data yet")?;
         if home.id == agent {
             return Err(format!("is on the agent {} already", home.hostname));
@@ -135,9 +136,8 @@ impl Status {
         let is_due =
             |it: &mut Move| is_frozen && (&*it.id, &*it.to.disk, it.round) == (id, disk, round);
         let moving = self.moving.take_if(is_due).ok_or("has no move that this copy completes")?;
-        self.lineage = self.identity().to_owned();
-        (self.id, self.agent) = (moving.id.clone(), Some(moving.to.clone()));
-        self.generation += 1;
+        self.switch_copy(&moving.id);
+        self.agent = Some(moving.to.clone());
         Ok(moving)
     }
 }
@@ -210,7 +210,8 @@ mod tests {
 
     #[test]
     fn only_the_last_round_of_a_volume_without_tasks_switches() {
-        let (source, target, mut status) = (home("a"), home("b"), Status::default());
+        let (source, target) = (home("a"), home("b"));
+        let mut status = Status { id: "first".into(), ..Status::default() };
         status.claim(&source).unwrap();
         assert!(status.begin_move("copy", "b", 0).is_err());
         status.set_created("a", false);
@@ -232,7 +233,7 @@ mod tests {
             assert!(status.switch(id, disk, round).is_err());
         }
         status.switch("copy", "b", 2).unwrap();
-        assert_eq!((&*status.id, status.generation), ("copy", 2));
+        assert_eq!((&*status.id, &*status.lineage, status.generation), ("copy", "first", 2));
         assert!(status.claim(&source).is_err() && status.claim(&target).is_ok());
     }
 }

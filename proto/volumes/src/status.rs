@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Move;
+use crate::{Conflict, Move, Removal};
 
 /// The most agents that use a volume at once.
 const CLAIMS_MAX: usize = 1_000;
 
 /// The status of a volume.
 ///
-/// Invariant: unless it is `shared`, only its `agent` has a claim.
+/// Invariant: unless it is `shared` or has a conflict, only its `agent` has a claim.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Status {
@@ -18,6 +18,9 @@ pub struct Status {
     /// Stays through moves and restores, and differs for a volume that was created again. Empty: the same as `id`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub lineage: String,
+    /// The ids of the latest copies that this one has replaced, the oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<String>,
     /// Where its data is. Absent until its first use, and if it is `shared`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<Home>,
@@ -49,6 +52,15 @@ pub struct Status {
     /// Why its last move was cancelled, if an agent did that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub move_failure: Option<String>,
+    /// Agents have reported copies that contradict this status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub conflict: Option<Conflict>,
+    /// Its agent has yet to take the copy out of the trash.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reinstating: bool,
+    /// Only in an entry of the trash.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub removal: Option<Removal>,
 }
 
 /// The agent that has a volume's data.
@@ -93,8 +105,8 @@ impl Status {
     /// # Errors
     /// Why the agent can't have it, as the end of a sentence about the volume.
     pub fn claim(&mut self, by: &Home) -> Result<u64, String> {
-        if let Some(moving) = self.moving.as_ref().filter(|it| it.stops_tasks) {
-            return Err(format!("is being moved to {}", moving.target()));
+        if let Some(obstacle) = self.obstacle() {
+            return Err(obstacle);
         }
         match &self.agent {
             Some(home) if home.id != by.id => {
@@ -108,12 +120,17 @@ impl Status {
         if self.claims.iter().filter(|it| it.disk != by.disk).count() >= CLAIMS_MAX {
             return Err(format!("is used on {CLAIMS_MAX} agents already"));
         }
-        self.claims.retain(|it| it.disk != by.disk);
         self.agent = (!self.shared).then(|| by.clone());
+        Ok(self.add_claim(by))
+    }
+
+    /// Records a use without any check, for a task that has a copy of the volume already.
+    pub(crate) fn add_claim(&mut self, by: &Home) -> u64 {
+        self.claims.retain(|it| it.disk != by.disk);
         self.last_claim += 1;
         let Home { id: agent, hostname, disk } = by.clone();
         self.claims.push(Claim { agent, hostname, disk, number: self.last_claim });
-        Ok(self.last_claim)
+        self.last_claim
     }
 
     /// The claim of the agent with this work directory.

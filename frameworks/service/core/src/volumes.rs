@@ -26,8 +26,8 @@ pub struct VolumePlaces {
     /// Each with the number of its unfinished tasks.
     pins: BTreeMap<Key, (VolumeHome, usize)>,
     pinned_by: BTreeMap<TaskId, BTreeSet<Key>>,
-    /// Those whose tasks a move has stopped, with its target.
-    moving: BTreeMap<Key, String>,
+    /// Those that no agent can claim, with the reason.
+    blocked: BTreeMap<Key, String>,
 }
 
 /// A volume and the only agent that can use it.
@@ -70,10 +70,9 @@ impl VolumePlaces {
             };
             let before = self.home(key).cloned();
             let status = mirror.table().volume(&key.namespace, &key.name);
-            let moving = status.as_ref().and_then(|it| it.moving.as_ref());
-            has_moved |= match moving.filter(|it| it.stops_tasks) {
-                Some(it) => self.moving.insert(key.clone(), it.target().to_owned()).is_none(),
-                None => self.moving.remove(key).is_some(),
+            has_moved |= match status.as_ref().and_then(|it| it.obstacle()) {
+                Some(why) => self.blocked.insert(key.clone(), why).is_none(),
+                None => self.blocked.remove(key).is_some(),
             };
             match status.filter(|it| !it.is_unbound()) {
                 Some(status) => {
@@ -185,9 +184,9 @@ impl VolumePlaces {
     }
 
     fn common_home(&self, namespace: &str, names: &[String]) -> VolumePlace {
-        let moving = |name| Some((name, self.moving.get(&Key::of::<Volume>(namespace, name))?));
-        if let Some((name, target)) = names.iter().map(String::as_str).find_map(moving) {
-            return VolumePlace::Nowhere(format!("the volume {name} is being moved to {target}"));
+        let blocked = |name| Some((name, self.blocked.get(&Key::of::<Volume>(namespace, name))?));
+        if let Some((name, why)) = names.iter().map(String::as_str).find_map(blocked) {
+            return VolumePlace::Nowhere(format!("the volume {name} {why}"));
         }
         let mut homes = names.iter().filter_map(|it| self.home(&Key::of::<Volume>(namespace, it)));
         let Some(first) = homes.next() else { return VolumePlace::Anywhere };

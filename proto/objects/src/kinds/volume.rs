@@ -1,6 +1,9 @@
 //! Volumes. What their specs and statuses mean is in `meros-volumes`.
 
-pub use meros_volumes::{Home, Move, MoveOrder, Status, Storage, Volume};
+pub use meros_volumes::{
+    Cause, Conflict, CopyOrder, Discarded, DiskCopy, Found, History, Home, Ledger, Move, MoveOrder,
+    Named, Report, Status, Storage, TRASH_SECONDS, Volume,
+};
 use serde::Deserialize;
 
 use crate::{Key, Kind, Object, Spec, Table};
@@ -27,6 +30,18 @@ impl Object {
     /// The status of a volume.
     pub fn volume_status(&self) -> Status {
         Status::deserialize(&self.status).unwrap_or_default()
+    }
+
+    /// The spec and the status, if this is a volume that this release can read.
+    pub fn named_volume(&self) -> Option<Named> {
+        Some(Named { spec: self.spec()?, status: self.volume_status() })
+    }
+
+    /// Why no task gets this volume, and what an operator can do about it.
+    pub fn volume_trouble(&self) -> Option<String> {
+        // Most volumes need not be parsed.
+        self.status.get("conflict").or(self.status.get("reinstating"))?;
+        Some(format!("it {}", self.volume_status().trouble()?))
     }
 }
 
