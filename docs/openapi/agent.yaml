@@ -114,7 +114,9 @@ paths:
       parameters:
       - {$ref: '#/components/parameters/volumeSession'}
       - {$ref: '#/components/parameters/volume'}
-      - {$ref: '#/components/parameters/grant'}
+      - {name: grant, in: query, schema: {type: string}, description: "From the master's `GET /objects/volumes/NAME?grant=AGENT`. Required without `copy`"}
+      - {name: copy, in: query, schema: {type: string}, description: The id of a copy in the trash or in a conflict}
+      - {name: namespace, in: query, schema: {type: string}, description: Required with `copy`}
       responses:
         '200': {$ref: '#/components/responses/Session'}
         default: {$ref: '#/components/responses/Error'}

@@ -524,9 +524,31 @@ paths:
       summary: Remove an object
       parameters:
         - {name: version, in: query, schema: {type: integer}, description: Only if it has this version}
-        - {name: force, in: query, schema: {type: boolean}, description: "Also if it is one of the cluster's own, which have `status.system`. The default is true only for the holder of a master's key"}
+        - {name: force, in: query, schema: {type: boolean}, description: "Also if it is one of the cluster's own, which have `status.system`. The default is true only for the holder of a master's key. For a volume: also if an app, a pod or a job names it"}
+        - {name: purge, in: query, schema: {type: boolean}, description: "For a volume: delete its data now, and not after a day"}
       responses:
         '204': {description: Removed}
+        default: {$ref: '#/components/responses/Error'}
+  /objects/volumes/{name}/copies:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+      - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: orderVolumeCopy
+      summary: Choose a copy in a conflict, or reinstate or purge one in the trash
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [step, id]
+              properties:
+                step: {type: string, enum: [choose, reinstate, purge]}
+                id: {type: string, description: "The copy's: from the volume's `status.conflict`, or the name of a `volume-deletion`"}
+                disk: {type: string, description: "For `choose`, if two agents have that id: the copy's `agent.disk`"}
+                replace: {type: boolean, description: "For `reinstate`: the volume's present data goes to the trash"}
+      responses:
+        '204': {description: Ordered. A directory is usable once its volume has no `status.reinstating`}
         default: {$ref: '#/components/responses/Error'}
   /objects/volumes/{name}/move:
     parameters:

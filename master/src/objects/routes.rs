@@ -1,5 +1,7 @@
 //! `/objects/KINDS` and `/objects/KINDS/NAME`: the same routes for all kinds, on every master.
-//! Volumes also have `/objects/volumes/NAME/move`.
+//! Volumes also have `/objects/volumes/NAME/move`, and what is in [`volumes`].
+
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -69,6 +71,7 @@ const READ_ONLY: [&str; 6] = ["kind", "namespace", "name", "created", "updated",
 
 pub(crate) struct ObjectRoutes {
     objects: Objects,
+    secrets: Arc<Secrets>,
     controllers: Vec<Box<dyn Controller>>,
     guard: Guard,
     /// Ends the streams.
@@ -83,7 +86,8 @@ impl ObjectRoutes {
         stopping: CancellationToken,
     ) -> BoxedFilter<(Response,)> {
         let controllers = controllers::all(secrets, guard.is_cluster());
-        let routes = Arc::new(Self { objects, controllers, guard, stopping });
+        let secrets = Arc::clone(secrets);
+        let routes = Arc::new(Self { objects, secrets, controllers, guard, stopping });
         let answer = move |request: Request| {
             let routes = Arc::clone(&routes);
             async move { routes.answer(request).await.unwrap_or_else(Rejection::into_response) }
@@ -115,13 +119,17 @@ impl ObjectRoutes {
             return Ok(if is_watch { selection.watch() } else { selection.list() });
         }
         let moved = name.strip_suffix("/move").filter(|_| kind.name == Volume::KIND.name);
-        let name = moved.unwrap_or(name);
+        let copied = name.strip_suffix("/copies").filter(|_| kind.name == Volume::KIND.name);
+        let name = moved.or(copied).unwrap_or(name);
         (kind.check_name)(name).map_err(ObjectError::Invalid)?;
         let default = if kind.is_namespaced { DEFAULT_NAMESPACE } else { "" };
         let namespace = namespace.unwrap_or(default).to_owned();
         let key = Key { kind: kind.name.into(), namespace, name: name.into() };
         if moved.is_some() {
             return self.order_move(&key, &mut request).await;
+        }
+        if copied.is_some() {
+            return self.order_copy(&key, &mut request).await;
         }
         if controller.grants_rights()
             && !is_read(&request.method)
@@ -163,10 +171,17 @@ impl ObjectRoutes {
                 }
                 let version = request.query.filled("version").map(str::parse).transpose();
                 let invalid = |_| ObjectError::Invalid("'version' must be a number".to_owned());
+                let version = version.map_err(invalid)?;
+                if kind.name == Volume::KIND.name {
+                    let [purges, is_forced] =
+                        ["purge", "force"].map(|it| request.query.flag(it, false));
+                    let removal = volumes::Removal { version, purges, is_forced };
+                    return Ok(self.remove_volume(controller, &key, removal).await?);
+                }
                 // `meros init` and `leave` of release 0.3.0 have a master's key, and don't know the parameter.
                 let is_set_up = Subject::of(&request.caller) == Some(Subject::key_holder());
                 let is_forced = request.query.flag("force", is_set_up);
-                Ok(self.remove(controller, &key, version.map_err(invalid)?, is_forced).await?)
+                Ok(self.remove(controller, &key, version, is_forced).await?)
             }
             _ => Err(Rejection::method("GET, PUT, DELETE", &request.method)),
         }
@@ -373,7 +388,8 @@ impl Selection {
 
     fn list(&self) -> Response {
         let mut objects = self.routes.objects.read(|it| self.candidates(&it.table));
-        objects.retain(|object| self.includes(&object.key));
+        objects
+            .retain(|it| self.includes(&it.key) || self.routes.is_in_own_trash(&self.caller, it));
         json(StatusCode::OK, &objects)
     }
 

@@ -37,6 +37,9 @@ impl Usage {
         if [Network::KIND.name, NetworkPool::KIND.name].contains(&&*key.kind) {
             return crate::networks::user_of(&api, key).await;
         }
+        if key.kind == crate::volumes::DEFINED_VOLUME {
+            return Ok(crate::volumes::find_definition(&api, &key).await);
+        }
         // A namespace that is being removed goes anyway: its held name stops what is left.
         let is_closed = || {
             objects

@@ -8,7 +8,8 @@ use meros_volume_link::{self as link, Claim, Claimed};
 use meros_volumes::Reference;
 use serde_json::json;
 
-use super::duties::{deletion, described};
+use super::duties::{concerns_creation, deletion, described};
+use super::ledger;
 use crate::objects::{ObjectError, Transaction, create_volume};
 
 pub(super) fn claim(
@@ -45,7 +46,8 @@ pub(super) fn claim(
         claim: Some(Claim { volume: Some(described(&object)), number }),
         is_new,
         is_shared: status.shared,
-        deletions: deletions.map(|it| it.1).collect(),
+        deletions: deletions.map(|it| it.1).filter(|it| concerns_creation(it, &spec)).collect(),
+        history: json!(status.history()).to_string(),
     };
     transaction.put(Object { status: json!(status), ..object });
     Ok(claimed)
@@ -73,6 +75,9 @@ pub(super) fn confirm(
                     status.end_claims(|it| it.disk == disk && it.number == number);
                 }
             });
+        }
+        Step::Retired(_) => {
+            ledger::update_entry(transaction, &volume.id, disk, |it, now| it.start_clock(now));
         }
         Step::Deleted(_) => {
             let order = transaction.table.spec::<VolumeDeletion>("", &volume.id);

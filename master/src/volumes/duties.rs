@@ -3,22 +3,34 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use meros_objects::kinds::volume::{Status, Volume};
+use meros_objects::kinds::volume::{Status, Storage, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Event, Key, Object, Spec, Table};
 use meros_proto::time::Timestamp;
-use meros_volume_link::{self as link, Claim, Duties};
+use meros_volume_link::{self as link, Claim, Duties, Inquiry};
+use serde_json::json;
 use tokio::sync::watch;
 
-/// What an agent has to hear of at once: its claim's number, and a move's id with whether it stops the tasks.
-type Held = (Option<u64>, Option<(String, bool)>);
+/// The parts of an object whose change an agent has to hear of at once.
+#[derive(Clone, Default, PartialEq)]
+struct Urgent {
+    claim: Option<u64>,
+    /// The move's id, and whether it stops the tasks.
+    moving: Option<(String, bool)>,
+    /// Present in a conflict.
+    awaits_home: Option<bool>,
+    /// The id of a copy that leaves the trash.
+    reinstated: Option<String>,
+    /// The version of a deletion.
+    deletion: u64,
+}
 
 #[derive(Default)]
 pub(super) struct Index {
     /// By disk: the objects that name it.
     keys: HashMap<String, BTreeSet<Key>>,
-    /// The reverse, with the claims.
-    disks: BTreeMap<Key, BTreeMap<String, Option<Held>>>,
+    /// The reverse.
+    disks: BTreeMap<Key, BTreeMap<String, Urgent>>,
     /// By disk: the id of the agent that has joined last, and its signal.
     joined: HashMap<String, (String, watch::Sender<()>)>,
 }
@@ -31,6 +43,11 @@ impl Index {
         for object in kinds.into_iter().flat_map(|kind| table.list(kind, None)) {
             self.set(&object.key, disks_of(object));
         }
+        self.wake_all();
+    }
+
+    /// Has all agents sent their duties again.
+    pub(super) fn wake_all(&self) {
         self.joined.values().for_each(|it| it.1.send_replace(()));
     }
 
@@ -44,7 +61,7 @@ impl Index {
         true
     }
 
-    fn set(&mut self, key: &Key, new: BTreeMap<String, Option<Held>>) {
+    fn set(&mut self, key: &Key, new: BTreeMap<String, Urgent>) {
         let old = self.disks.remove(key).unwrap_or_default();
         for disk in old.keys().chain(new.keys()).filter(|it| old.get(*it) != new.get(*it)) {
             let keys = self.keys.entry(disk.clone()).or_default();
@@ -80,15 +97,21 @@ impl Index {
     }
 }
 
-fn disks_of(object: &Object) -> BTreeMap<String, Option<Held>> {
+fn disks_of(object: &Object) -> BTreeMap<String, Urgent> {
     if object.key.kind != Volume::KIND.name {
-        return deletion(object).map(|(disk, _)| (disk, None)).into_iter().collect();
+        let urgent = Urgent { deletion: object.version, ..Urgent::default() };
+        return deletion(object).map(|(disk, _)| (disk, urgent)).into_iter().collect();
     }
-    let status = object.volume_status();
-    let moving = status.moving.clone().map(|it| (it.id, it.stops_tasks));
-    let held = |number| Some((number, moving.clone()));
-    let claims = status.claims.into_iter().map(|it| (it.disk, held(Some(it.number))));
-    status.agent.map(|it| (it.disk, held(None))).into_iter().chain(claims).collect()
+    let Status { id, agent, claims, moving, conflict, reinstating, .. } = object.volume_status();
+    let common = Urgent {
+        moving: moving.map(|it| (it.id, it.stops_tasks)),
+        awaits_home: conflict.map(|conflict| conflict.awaits_home),
+        reinstated: reinstating.then_some(id),
+        ..Urgent::default()
+    };
+    let urgent = |claim| Urgent { claim, ..common.clone() };
+    let claims = claims.into_iter().map(|it| (it.disk, urgent(Some(it.number))));
+    agent.map(|it| (it.disk, urgent(None))).into_iter().chain(claims).collect()
 }
 
 /// The duties that one agent has for each object. A change of one volume parses no other.
@@ -120,7 +143,10 @@ impl KnownDuties {
             all.claims.extend_from_slice(&own.claims);
             all.moves.extend_from_slice(&own.moves);
             all.retired.extend_from_slice(&own.retired);
+            all.newly_retired.extend_from_slice(&own.newly_retired);
             all.deletions.extend_from_slice(&own.deletions);
+            all.unfinished.extend_from_slice(&own.unfinished);
+            all.inquiries.extend_from_slice(&own.inquiries);
             self.0.insert(key, (object, own));
         }
         all
@@ -129,20 +155,34 @@ impl KnownDuties {
 
 fn duties_for(object: &Object, disk: &str, now: Timestamp) -> Duties {
     let mut duties = Duties::default();
-    let after = object.spec().and_then(|it: VolumeDeletion| Timestamp::parse(&it.after?));
-    let list = match after.is_some_and(|it| now < it) {
-        true => &mut duties.retired,
-        false => &mut duties.deletions,
-    };
-    list.extend(deletion(object).map(|it| it.1));
+    if let Some(((_, entry), (_, volume))) = object.discarded().zip(deletion(object)) {
+        if entry.is_kept(now) {
+            duties.newly_retired.extend(entry.awaits_agent().then(|| volume.clone()));
+            duties.retired.push(volume);
+        } else {
+            duties.unfinished.extend(entry.is_unfinished().then(|| volume.id.clone()));
+            duties.deletions.push(volume);
+        }
+        return duties;
+    }
     let status = object.volume_status();
     if let Some(claim) = status.claim_of(disk) {
         duties.claims.push(Claim { volume: Some(described(object)), number: claim.number });
     }
-    if status.agent.as_ref().is_some_and(|it| it.disk == disk) {
+    if status.asks(disk) {
+        let reinstated = status.reinstating.then(|| json!(status.history()).to_string());
+        duties.inquiries.push(Inquiry { volume: Some(described(object)), reinstated });
+    } else if status.is_at(disk) {
         duties.moves.extend(move_of(object, &status));
     }
     duties
+}
+
+/// Whether the agent that creates a volume has to know of an earlier one of its name. For a plugin's volume it deletes
+/// all that it is told of, so those must not be in the trash.
+pub(super) fn concerns_creation(earlier: &link::Volume, new: &Volume) -> bool {
+    let is_of_plugin = |spec: &Volume| matches!(spec.storage(), Ok(Storage::Plugin(_)));
+    !is_of_plugin(new) || serde_json::from_str(&earlier.spec).is_ok_and(|it| is_of_plugin(&it))
 }
 
 pub(super) fn described(volume: &Object) -> link::Volume {
@@ -158,12 +198,13 @@ pub(super) fn move_of(volume: &Object, status: &Status) -> Option<link::Move> {
         round: moving.round,
         is_stopped: status.is_stopped(),
         is_frozen: status.is_frozen(),
+        history: json!(status.history_of_successor()).to_string(),
     })
 }
 
 /// The disk and the volume of a deletion.
 pub(super) fn deletion(object: &Object) -> Option<(String, link::Volume)> {
     let VolumeDeletion { namespace, name, volume, agent, .. } = object.spec()?;
-    let (id, spec) = (object.key.name.clone(), serde_json::json!(volume).to_string());
+    let (id, spec) = (object.key.name.clone(), json!(volume).to_string());
     Some((agent.disk, link::Volume { id, namespace, name, spec }))
 }

@@ -1,9 +1,8 @@
 //! The changes of objects that move volumes. A user begins a move, and the reports of its two agents advance it.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use meros_objects::kinds::volume::{Home, Move, MoveOrder, Status, Volume};
+use meros_objects::kinds::volume::{Cause, Discarded, Home, Move, MoveOrder, Status, Volume};
 use meros_objects::{Key, Object};
 use meros_proto::ids::AgentId;
 use meros_runtime::tls::token::Digest;
@@ -13,7 +12,8 @@ use meros_volumes::{TOGETHER_MAX, advance_moves};
 use serde_json::json;
 
 use super::duties::move_of;
-use crate::objects::{ObjectError, Transaction, delete_copy, delete_on};
+use super::ledger;
+use crate::objects::{ObjectError, Transaction, delete_copy};
 
 /// Volumes that move together, with their next statuses. The first is the one that the caller has named.
 struct Group {
@@ -32,6 +32,8 @@ pub(crate) fn carry_out(
             (agent, *keep_seconds, with, *waits_for_tasks)
         }
         MoveOrder::Cancel { id } => {
+            let trouble = find(transaction, key)?.volume_status().trouble();
+            trouble.map_or(Ok(()), |why| Err(refusal(key, &why)))?;
             return match Group::moving(transaction, key, id) {
                 Some(group) => Ok(group.cancel(transaction, None)),
                 None => find(transaction, key),
@@ -126,10 +128,10 @@ impl Group {
         Self::moving(transaction, &Key::of::<Volume>(namespace, name), id)
     }
 
-    /// `None` unless the volume has the move `id`. Volumes that were removed meanwhile are left out.
+    /// `None` unless the volume has the move `id`, and no conflict pauses it. Volumes that were removed meanwhile are left out.
     fn moving(transaction: &Transaction<'_>, key: &Key, id: &str) -> Option<Self> {
-        let moving = transaction.table.get(key)?.volume_status().moving;
-        let names = moving.filter(|it| it.id == id)?.together;
+        let Status { moving, conflict, .. } = transaction.table.get(key)?.volume_status();
+        let names = moving.filter(|it| it.id == id && conflict.is_none())?.together;
         let is_member =
             |it: &Object| it.volume_status().moving.is_some_and(|it| it.together == names);
         let objects = keys(key, &names).filter_map(|key| find(transaction, &key).ok());
@@ -144,20 +146,19 @@ impl Group {
         self.statuses[0].agent.as_ref().is_some_and(|it| it.disk == agent.disk)
     }
 
-    /// A switch also orders the later deletion of the source's files.
+    /// A switch also puts the source's files into the trash.
     fn advance(mut self, transaction: &mut Transaction<'_>) -> Result<Object, ObjectError> {
+        if self.statuses.iter().any(|status| status.conflict.is_some()) {
+            return Ok(self.store(transaction));
+        }
         advance_moves(&mut self.statuses).map_err(|why| refusal(&self.objects[0].key, &why))?;
         for (object, _) in
             self.objects.iter().zip(&self.statuses).filter(|it| it.1.moving.is_none())
         {
-            let Status { id, agent: Some(source), moving: Some(ended), .. } =
-                object.volume_status()
-            else {
-                continue;
-            };
-            let after = transaction.now + Duration::from_secs(ended.keep_seconds.into());
-            let after = (ended.keep_seconds > 0).then(|| after.to_string());
-            delete_on(transaction, object, (&id, source), after);
+            let Some(source) = object.named_volume() else { continue };
+            let seconds = source.status.moving.as_ref().map_or(0, |ended| ended.keep_seconds);
+            let entry = Discarded::of(source.own_copy(), Cause::Moved, seconds);
+            ledger::put_entry(transaction, &object.key, entry);
         }
         Ok(self.store(transaction))
     }

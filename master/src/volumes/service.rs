@@ -14,8 +14,9 @@ use meros_runtime::server::Connection;
 use meros_runtime::tls::token::Digest;
 use meros_volume_link::volumes_server::{self, VolumesServer};
 use meros_volume_link::{
-    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, CsiDrivers, CsiOrders, CsiState,
-    CsiUpdate, Duties, KEEP_ALIVE, Move, MoveReport, Target, Ticket, Use, UseState,
+    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, CopiesCompared, CopyReport, CsiDrivers,
+    CsiOrders, CsiState, CsiUpdate, Duties, KEEP_ALIVE, Move, MoveReport, Target, Ticket, Use,
+    UseState,
 };
 use meros_volumes::{Claim, Reference};
 use tokio::sync::watch;
@@ -24,7 +25,8 @@ use tonic::{Request, Response, Status};
 
 use super::csi;
 use super::duties::{Index, KnownDuties};
-use super::{claims, moves};
+use super::survey::Survey;
+use super::{claims, ledger, moves, reports};
 use crate::agents::known::{authenticate, is_known};
 use crate::api::Api;
 use crate::api::authorize::admits_agent;
@@ -32,7 +34,8 @@ use crate::connections::lock;
 use crate::log::raft::Registry;
 use crate::objects::{ObjectError, Objects};
 
-const REQUEST_BYTES_MAX: usize = 32 << 10;
+/// Enough for a part of a report of copies.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
 const KEY_BYTES_MIN: usize = 16;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -41,20 +44,43 @@ pub(crate) struct VolumeService {
     api: Arc<Api>,
     index: Arc<Mutex<Index>>,
     orders: csi::Orders,
+    survey: Survey,
+}
+
+/// An agent with a stream of duties.
+struct Joined {
+    home: Home,
+    confirms_trash: bool,
 }
 
 /// The future keeps the service current while this master leads.
 pub(crate) fn service(api: Arc<Api>) -> (VolumesServer<VolumeService>, impl Future<Output = ()>) {
-    let service = VolumeService { api, index: Arc::default(), orders: csi::Orders::default() };
+    let (orders, survey) = Default::default();
+    let service = VolumeService { api, index: Arc::default(), orders, survey };
     let server = VolumesServer::new(service.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
     (server, async move {
         let orders = service.orders.follow(service.objects());
-        tokio::join!(service.follow_objects(), service.follow_departures(), orders);
+        let survey = async {
+            service.survey.run(&service.api).await;
+            // Their next reports end the conflicts that have waited for the survey.
+            service.index().wake_all();
+        };
+        tokio::join!(service.follow_objects(), service.follow_departures(), orders, survey);
     })
 }
 
 #[tonic::async_trait]
 impl volumes_server::Volumes for VolumeService {
+    async fn report_copies(
+        &self,
+        request: Request<CopyReport>,
+    ) -> Result<Response<CopiesCompared>, Status> {
+        let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
+        let (names, is_after_loss) = (&request.get_ref().names, self.survey.is_open().await);
+        let compared = reports::compare(self.objects(), &agent, names, is_after_loss).await;
+        compared.map(Response::new).map_err(status_of)
+    }
+
     type JoinStream = Pin<Box<dyn Stream<Item = Result<Duties, Status>> + Send>>;
 
     async fn join(&self, request: Request<Agent>) -> Result<Response<Self::JoinStream>, Status> {
@@ -71,6 +97,7 @@ impl volumes_server::Volumes for VolumeService {
         self.objects().catch_up().await.map_err(status_of)?;
         // The first duties say that the agent may claim.
         let known = KnownDuties::default();
+        let agent = Joined { home: agent, confirms_trash: request.get_ref().confirms_trash };
         self.hand_over(&agent, &known).await?;
         changes.mark_changed();
         let (own, networks) = (self.clone(), Arc::clone(&self.api.networks));
@@ -102,11 +129,17 @@ impl volumes_server::Volumes for VolumeService {
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<Claimed>, Status> {
         let (agent, namespace, reference) = self.granted(&request, request.get_ref()).await?;
+        let key = Key::of::<Volume>(&namespace, &reference.name);
+        self.survey.admit_claim(&self.api, &key).await.map_err(status_of)?;
+        let status = self.objects().read(|it| it.table.volume(&namespace, &reference.name));
+        if status.is_some_and(|status| status.reinstating && status.is_at(&agent.disk)) {
+            return Err(Status::unavailable(format!("the {key} is being reinstated")));
+        }
         let change = self.objects().change(|it| claims::claim(it, &agent, &namespace, &reference));
         let (claimed, _) = change.await.map_err(status_of)?;
         // The search for removed agents may have run in between.
         if let Err(removed) = self.admit(&request, request.get_ref().agent.as_ref()) {
-            self.end_claims_of_removed(&Key::of::<Volume>(&namespace, &reference.name)).await?;
+            self.end_claims_of_removed(&key).await?;
             return Err(removed);
         }
         Ok(Response::new(claimed))
@@ -191,7 +224,7 @@ impl VolumeService {
         let connection = connection.filter(|it| admits_agent(&self.api.guard, it));
         let connection = connection
             .ok_or_else(|| Status::permission_denied("not permitted to act as an agent"))?;
-        let Agent { id, hostname, key } = agent
+        let Agent { id, hostname, key, .. } = agent
             .filter(|it| it.key.len() >= KEY_BYTES_MIN)
             .ok_or_else(|| Status::invalid_argument("it needs an agent with a key"))?;
         let hostname = hostname.chars().filter(|it| !it.is_control()).take(255).collect();
@@ -202,7 +235,7 @@ impl VolumeService {
     /// `None` ends the stream.
     async fn next_duties(
         &self,
-        agent: &Home,
+        agent: &Joined,
         changes: &mut watch::Receiver<()>,
         known: &mut KnownDuties,
     ) -> Option<Result<Duties, Status>> {
@@ -210,16 +243,19 @@ impl VolumeService {
         // The index may not have had all objects when the agent joined.
         // A deletion that becomes due is sent with the next keep-alive.
         let objects = self.hand_over(agent, known).await;
-        Some(objects.map(|it| known.update(it, &agent.disk, Clock::start().now().wall)))
+        Some(objects.map(|it| known.update(it, &agent.home.disk, Clock::start().now().wall)))
     }
 
     /// Returns the objects of the agent's work directory once all name its id. Usually they do already.
     async fn hand_over(
         &self,
-        agent: &Home,
+        Joined { home: agent, confirms_trash }: &Joined,
         known: &KnownDuties,
     ) -> Result<Vec<Arc<Object>>, Status> {
         let is_stale = |object: &Object| {
+            if let Some((_, entry)) = object.discarded() {
+                return entry.agent != *agent || entry.awaits_agent() && !confirms_trash;
+            }
             let mut status = object.volume_status();
             status.hand_over(agent);
             status != object.volume_status()
@@ -232,9 +268,19 @@ impl VolumeService {
         let all = read();
         let stale = Vec::from_iter(all.iter().filter(|it| !known.is_current(it) && is_stale(it)));
         for object in &stale {
-            let change = self
-                .objects()
-                .change(|it| Ok(claims::update(it, &object.key, |status| status.hand_over(agent))));
+            let change = self.objects().change(|transaction| {
+                if object.key.kind == Volume::KIND.name {
+                    claims::update(transaction, &object.key, |status| status.hand_over(agent));
+                    return Ok(());
+                }
+                ledger::update_entry(transaction, &object.key.name, &agent.disk, |entry, now| {
+                    entry.agent.clone_from(agent);
+                    if !confirms_trash {
+                        entry.start_clock(now);
+                    }
+                });
+                Ok(())
+            });
             change.await.map_err(status_of)?;
         }
         Ok(if stale.is_empty() { all } else { read() })

@@ -178,6 +178,7 @@ fn stored_volumes_are_read_completely() {
     check_volume_sample(include_str!("../../../tests/formats/0.3.0/volume-csi.json"));
     check_volume_sample(include_str!("../../../tests/formats/0.3.0/volume-objects.json"));
     check_volume_sample(include_str!("../../../tests/formats/0.3.0/volume-moves.json"));
+    check_volume_sample(include_str!("../../../tests/formats/0.4.0/volume-trash.json"));
 }
 
 fn check_volume_sample(sample: &str) {
@@ -187,4 +188,5 @@ fn check_volume_sample(sample: &str) {
     assert_eq!(json!(volume.volume_status()), volume.status);
     assert_eq!(json!(deletion.spec::<VolumeDeletion>()), deletion.spec);
     assert_eq!(json!(deletion.volume_status().csi), deletion.status["csi"]);
+    assert_eq!(json!(deletion.volume_status().removal), deletion.status["removal"]);
 }

@@ -89,6 +89,11 @@ impl State {
         self.agent_ids = self.agent_ids.saturating_add(skipped);
     }
 
+    /// Grows with each [`State::skip_lost_ids`], and otherwise only once for a million agents.
+    pub fn loss_mark(&self) -> u64 {
+        self.agent_ids / 1_000_000
+    }
+
     /// `None` until the cluster is created.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_ref()

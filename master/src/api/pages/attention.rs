@@ -111,7 +111,10 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
     }
     let volumes = cx.api.objects().read(|it| {
         let all = it.table.list(Volume::KIND.name, None);
-        Vec::from_iter(all.filter(|volume| !volume.status["writers"][1].is_null()).cloned())
+        Vec::from_iter(
+            all.filter(|it| !it.status["writers"][1].is_null() || it.volume_trouble().is_some())
+                .cloned(),
+        )
     });
     for volume in volumes {
         let (namespace, name) = (Some(volume.key.namespace.as_str()), &volume.key.name);
@@ -119,6 +122,13 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
         if cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored) {
             let warning = volume.volume_status().writer_warning();
             add(attention::of_writers(&volume.key.title(), warning), "/ui/volumes", None);
+            let blocked = |detail| Problem {
+                kind: "volume",
+                name: volume.key.title(),
+                state: "blocked".into(),
+                detail,
+            };
+            add(volume.volume_trouble().map(blocked), "/ui/volumes", None);
         }
     }
     for it in super::routes::view(cx).unwrap_or_default().attention {

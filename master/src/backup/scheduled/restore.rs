@@ -200,8 +200,7 @@ fn switch(
         let after = had_data.then(|| (transaction.now + REPLACED_KEPT).to_string());
         delete_on(transaction, &object, (&status.id, former), after);
     }
-    status.lineage = status.identity().to_owned();
-    (status.id, status.generation) = (id.to_owned(), status.generation + 1);
+    status.switch_copy(id);
     transaction.put(Object { status: json!(status), ..object });
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
-use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume::{TRASH_SECONDS, Volume};
 use meros_objects::{Key, Kind, Object, Spec, Table, kinds};
 use meros_runtime::clock::Clock;
 use serde_json::json;
@@ -173,7 +173,9 @@ fn remove_one(transaction: &mut Transaction<'_>, name: &str) -> Result<bool, Obj
     let is_removing = table.rules(name).is_some_and(|it| it.spec.removing);
     let Some(object) = first_object(table, name).filter(|_| is_removing) else { return Ok(false) };
     if object.key.kind == Volume::KIND.name {
-        order_deletion(transaction, object)?;
+        // A CSI driver needs the namespace's secrets, which go now.
+        let is_of_csi = object.status.get("csi").is_some();
+        order_deletion(transaction, object, if is_of_csi { 0 } else { TRASH_SECONDS })?;
     }
     csi::rules::check_unused(table, &object.key)?;
     remove_values(transaction, object);

@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_objects::kinds::namespace::Namespace;
-use meros_objects::kinds::volume::{Home, Move, Status, Volume};
+use meros_objects::kinds::volume::{Cause, Discarded, Home, Move, Status, TRASH_SECONDS, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Kind, Object, Spec};
+use meros_proto::cluster_version::Gate;
 use meros_proto::ids::AgentId;
+use meros_proto::time::Timestamp;
 use serde_json::json;
 
 use super::{Controller, Later, ObjectError, Transaction};
 use crate::secrets::Secrets;
-use crate::volumes::csi;
+use crate::volumes::{csi, ledger};
 
 /// How long a removal waits for the claims of tasks that have ended.
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -86,7 +88,7 @@ impl Controller for Volumes {
     }
 
     fn remove(&self, transaction: &mut Transaction<'_>, old: &Object) -> Result<(), ObjectError> {
-        order_deletion(transaction, old)
+        order_deletion(transaction, old, TRASH_SECONDS)
     }
 }
 
@@ -118,10 +120,11 @@ fn begin(
     Ok(())
 }
 
-/// Checks that a volume may go, and has its agent delete the data.
-pub(super) fn order_deletion(
+/// Checks that a volume may go, and puts its data into the trash for so long. The caller removes the object.
+pub(in crate::objects) fn order_deletion(
     transaction: &mut Transaction<'_>,
     old: &Object,
+    keep_seconds: u32,
 ) -> Result<(), ObjectError> {
     let status = old.volume_status();
     if let Some(claim) = status.claims.first() {
@@ -130,31 +133,36 @@ pub(super) fn order_deletion(
             claim.hostname, claim.agent, old.key
         )));
     }
-    csi::rules::order_deletion(transaction, old);
-    if let Some(agent) = status.agent {
-        delete_on(transaction, old, (&status.id, agent), None);
-    }
-    delete_copy(transaction, old, status.moving);
-    Ok(())
+    let has_trash = transaction.table.cluster_version().allows(Gate::VolumeTrash);
+    let keep_seconds = if has_trash { keep_seconds } else { 0 };
+    ledger::change(transaction, &old.key, &[], |ledger| ledger.remove(keep_seconds))
 }
 
 /// Has the target of an unfinished move delete what it has got.
 pub(crate) fn delete_copy(transaction: &mut Transaction<'_>, of: &Object, ended: Option<Move>) {
-    if let Some(Move { id, to, round: 1.., .. }) = ended {
-        delete_on(transaction, of, (&id, to), None);
+    if let Some(entry) = of.named_volume().zip(ended).and_then(|(it, ended)| it.remains_of(ended)) {
+        ledger::put_entry(transaction, &of.key, entry);
     }
 }
 
-/// Has an agent delete the data that it has of a volume under this id.
+/// Has an agent delete the copy `id`: the volume's own, which another one replaces, or one that was to replace it.
+/// The own copy stays in the trash for as long as it is until `after`, counted from when the agent learns of that.
 pub(crate) fn delete_on(
     transaction: &mut Transaction<'_>,
     of: &Object,
     (id, agent): (&str, Home),
     after: Option<String>,
 ) {
-    let (Key { namespace, name, .. }, Some(volume)) = (of.key.clone(), of.spec()) else { return };
-    let spec = json!(VolumeDeletion { namespace, name, volume, agent, after });
-    transaction.put(Object { key: Key::of::<VolumeDeletion>("", id), spec, ..Object::default() });
+    let Some(volume) = of.named_volume() else { return };
+    let entry = if id == volume.status.id {
+        let until = after.as_deref().and_then(Timestamp::parse).unwrap_or_default();
+        let seconds = until.as_millis().saturating_sub(transaction.now.as_millis()).div_ceil(1_000);
+        let seconds = seconds.try_into().unwrap_or(u32::MAX);
+        Discarded { agent, ..Discarded::of(volume.own_copy(), Cause::Replaced, seconds) }
+    } else {
+        volume.unfinished(id, agent)
+    };
+    ledger::put_entry(transaction, &of.key, entry);
 }
 
 /// An operator may remove that of a lost disk.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::{Stream, stream};
 use meros_objects::kinds::volume::csi::{Need, Node};
 use meros_objects::{Event, Key, Object};
+use meros_runtime::clock::Clock;
 use meros_volume_link::{self as link, CsiOrders};
 use tokio::sync::watch;
 
@@ -15,7 +16,7 @@ use super::rules::{volume_of, with_deletions};
 use crate::connections::lock;
 use crate::objects::Objects;
 
-/// Then an unfinished order may go to another agent.
+/// Then an unfinished order may go to another agent, and the trash is searched for volumes whose time is over.
 const TURN: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Default)]
@@ -76,7 +77,7 @@ impl Orders {
             lock(&self.0).load(&all);
             loop {
                 tokio::select! {
-                    _ = turns.tick() => lock(&self.0).review(|_| true),
+                    _ = turns.tick() => break,
                     event = events.recv() => match event {
                         Ok(event) if lock(&self.0).apply(&event) => {}
                         _ => break,
@@ -158,6 +159,9 @@ impl Book {
 impl Order {
     fn of(object: &Object) -> Option<Self> {
         object.status.get("csi")?;
+        if object.discarded().is_some_and(|(_, entry)| entry.is_kept(Clock::start().now().wall)) {
+            return None;
+        }
         let ((key, spec), status) = (volume_of(object)?, object.volume_status());
         let (state, mut claimant) = (status.csi?, None);
         if key == object.key {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use meros_objects::kinds::secret::Secret;
-use meros_objects::kinds::volume::{Status, Volume, csi};
+use meros_objects::kinds::volume::{Volume, csi};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec, Table};
 use meros_secrets::{Reference, Store};
 use serde_json::json;
 
-use crate::objects::{ObjectError, Transaction};
+use crate::objects::ObjectError;
 
 /// The state of a new volume. Two volumes with one handle would be two writers.
 pub(crate) fn begin(table: &Table, spec: &Volume) -> Result<Option<csi::State>, ObjectError> {
@@ -42,20 +42,6 @@ pub(crate) fn follow_size(old: &Object, new: &mut Object) -> Result<(), ObjectEr
     Ok(())
 }
 
-/// Orders the calls that a removed volume still needs.
-pub(crate) fn order_deletion(transaction: &mut Transaction<'_>, old: &Object) {
-    let (Status { id, csi, .. }, Some(volume)) = (old.volume_status(), old.spec()) else { return };
-    if csi.as_ref().is_some_and(|it| it.owns_storage(&volume) || !it.nodes.is_empty()) {
-        let Key { namespace, name, .. } = old.key.clone();
-        transaction.put(Object {
-            key: Key::of::<VolumeDeletion>("", &id),
-            spec: json!(VolumeDeletion { namespace, name, volume, ..VolumeDeletion::default() }),
-            status: json!(Status { id, csi, ..Status::default() }),
-            ..Object::default()
-        });
-    }
-}
-
 /// Refuses the removal of a secret without which a volume could be neither detached nor deleted.
 pub(crate) fn check_unused(table: &Table, key: &Key) -> Result<(), ObjectError> {
     let all =
@@ -64,7 +50,7 @@ pub(crate) fn check_unused(table: &Table, key: &Key) -> Result<(), ObjectError> 
         let names = spec.csi().map(|it| it.secrets).unwrap_or_default();
         if names.values().any(|it| secret_key(&volume.namespace, it).as_ref() == Some(key)) {
             return Err(ObjectError::Conflict(format!(
-                "the {volume} needs the {key} until it is removed and its driver has deleted it"
+                "the {volume} needs the {key} until it is removed and its driver has deleted it, which `meros volume remove --purge` hastens"
             )));
         }
     }

@@ -1,0 +1,93 @@
+//! Finds an app, a pod or a job whose definition names a volume, and would start on an empty one after its removal.
+//!
+//! The leader asks the frameworks behind the one address, so it stores nothing and knows a definition's removal at
+//! once. It can't ask a framework that is away: then only the trash protects the data.
+
+use std::time::Duration;
+
+use http_body_util::{BodyExt as _, Limited};
+use meros_objects::Key;
+use serde_json::Value;
+
+use crate::agents::known::is_known;
+use crate::api::Api;
+use crate::front::{BATCH, MARATHON, ask_as_master};
+
+/// The kind of a key by which a master asks the leader for such a definition.
+pub(crate) const DEFINED_VOLUME: &str = "defined-volume";
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// Describes the first one, as in `app /shop/db`. A volume of a removed agent has none: it is out of reach anyway.
+pub(crate) async fn find_definition(api: &Api, volume: &Key) -> Option<String> {
+    let home = api.objects().read(|it| it.table.volume(&volume.namespace, &volume.name))?.agent;
+    if home.is_some_and(|home| !api.masters.read_state(|it| is_known(it, &home.id)).unwrap_or(true))
+    {
+        return None;
+    }
+    let is_own =
+        |role: &str| api.objects().read(|it| it.table.namespace_of_role(role) == volume.namespace);
+    let (apps, pods) = tokio::join!(get(api, MARATHON, "/v2/apps"), get(api, MARATHON, "/v2/pods"));
+    let of_marathon = |noun: &str, all: &Value, volumes: &str, instances: &str| {
+        let user = items(all).find(|spec| {
+            let count = spec.pointer(instances).and_then(Value::as_u64).unwrap_or(0);
+            let numbers = spec["ordered"].is_object().then_some(count);
+            spec.pointer(volumes).is_some_and(|all| names(all, numbers, &volume.name))
+                && is_own(text(&spec["role"]))
+        });
+        user.map(|spec| format!("{noun} {}", text(&spec["id"])))
+    };
+    let found = of_marathon("app", &apps["apps"], "/container/volumes", "/instances")
+        .or_else(|| of_marathon("pod", &pods, "/volumes", "/scaling/instances"));
+    if found.is_some() {
+        return found;
+    }
+    let mut after = String::new();
+    loop {
+        let page = get(api, BATCH, &format!("/v1/batch/jobs?limit=1000&after={after}")).await;
+        // A job of a single run removes itself.
+        let user = items(&page["jobs"]).find(|job| {
+            job["deleteAfterSeconds"].is_null()
+                && names(&job["task"]["docker"]["volumes"], None, &volume.name)
+                && is_own(meros_namespaces::of_name(text(&job["id"])))
+        });
+        if let Some(job) = user {
+            return Some(format!("job {}", text(&job["id"])));
+        }
+        after = form_urlencoded::byte_serialize(page["next"].as_str()?.as_bytes()).collect();
+    }
+}
+
+/// `numbers` is the count of instances of an ordered app. One that is suspended may return with any count.
+fn names(volumes: &Value, numbers: Option<u64>, wanted: &str) -> bool {
+    let externals = items(volumes).map(|volume| &volume["external"]);
+    externals.filter(|external| external["provider"] == meros_volumes::DRIVER).any(|external| {
+        let name = text(&external["name"]);
+        let Some(count) = numbers.filter(|_| external["shared"] != true) else {
+            return name == wanted;
+        };
+        let number = wanted.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
+        number
+            .and_then(|it| it.parse().ok())
+            .is_some_and(|number: u64| count == 0 || number < count)
+    })
+}
+
+/// Null unless the framework answers.
+async fn get(api: &Api, framework: &str, path: &str) -> Value {
+    let exchange = async {
+        let answer = ask_as_master(api, framework, path).await?;
+        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()?;
+        serde_json::from_slice(&body.to_bytes()).ok()
+    };
+    tokio::time::timeout(TIMEOUT, exchange).await.ok().flatten().unwrap_or_default()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
