@@ -27,10 +27,15 @@ impl Api {
         if id.parent().is_none_or(|it| it.as_str() != PARENT) {
             return Err(invalid(format!("'id' must be {PARENT}.NAME")));
         }
-        let (name, grant) = (required(request, "name")?, required(request, "grant")?);
-        let reference = Reference::parse(name, [("grant", grant)]).map_err(invalid)?;
-        // A claim fails unless the grant is for this namespace.
-        let namespace = granted_namespace(&reference).ok_or_else(|| invalid("'grant' is none"))?;
+        let name = required(request, "name")?;
+        let copy = request.query.filled("copy").filter(|_| kind == "volume-out");
+        let grant = copy.is_none().then(|| required(request, "grant")).transpose()?;
+        let reference = Reference::parse(name, grant.map(|it| ("grant", it))).map_err(invalid)?;
+        // A claim fails unless the grant is for this namespace, and a copy's record has its own.
+        let namespace = match copy {
+            Some(_) => required(request, "namespace")?,
+            None => granted_namespace(&reference).ok_or_else(|| invalid("'grant' is none"))?,
+        };
         let stored = Object::Stored { kind: "volume", namespace: Some(namespace), name };
         if !self.may(request, Action::UpdateObject, &stored) {
             return Err(lacks(Action::UpdateObject, "export or import this volume"));
@@ -43,9 +48,11 @@ impl Api {
         info!(namespace, name, principal = ?request.caller.principal, kind, "copy a volume");
         let first_id = access.userns_remap.filter(|_| !request.query.flag("host_owners", false));
         let way = if kind == "volume-in" { Way::In(first_id.unwrap_or(0)) } else { Way::Out };
-        let session = volumes
-            .copy(namespace, reference.clone(), way)
-            .await
+        let session = match copy {
+            Some(id) => volumes.export_copy((namespace.to_owned(), name.to_owned()), id).await,
+            None => volumes.copy(namespace, reference.clone(), way).await,
+        };
+        let session = session
             .map_err(|why| Answer::text(StatusCode::CONFLICT, format!("volume '{name}': {why}")))?;
         let records = open.serve(session, false, encoding).await;
         Ok(Answer::events(media_type, records).with("message-content-type", encoding.media_type()))

@@ -113,7 +113,7 @@ impl Volumes {
 
     /// Returns a volume whose storage exists.
     async fn claim(&self, wish: &Wish) -> Result<Record, String> {
-        let Claimed { claim, is_new, is_shared, deletions } =
+        let Claimed { claim, is_new, is_shared, deletions, history } =
             self.leader.claim(&wish.reference).await?;
         let Some(Claim { volume: Some(volume), .. }) = claim else {
             return Err("the leader has sent no claim".to_owned());
@@ -129,6 +129,8 @@ impl Volumes {
         let (may_adopt, needs_daemon) = (!wish.is_confined, wish.is_docker);
         let creation = Creation { is_new, is_shared, may_adopt, needs_daemon, removed };
         let scope = self.drivers.of(self, &record)?.create(&creation).await?;
+        let (own, history) = (record.clone(), serde_json::from_str(&history).ok());
+        self.folder.run(move |it| it.note_claim(&own, history, scope == Scope::Global)).await?;
         if is_new {
             let created = Created { is_movable: scope == Scope::Global };
             self.leader.confirm(&volume, Step::Created(created)).await?;

@@ -12,6 +12,7 @@ use meros_plugin_api::container_runtime::{Output, Session};
 use meros_proto::ids::ContainerId;
 use meros_volumes::Reference;
 
+use super::folder::{Folder, Name};
 use super::own_use::Purpose;
 use super::state::Volumes;
 use crate::fetcher::rights;
@@ -54,6 +55,30 @@ impl Volumes {
                 Way::In(first_id) => import(&opened.path, &id, first_id, input, &output),
             };
             rights::with(&None, copy).await
+        });
+        started.map_err(|error| error.to_string())
+    }
+
+    /// Exports the copy `id` without a claim, from the trash or a conflict. The caller has the right to the volume.
+    pub(crate) async fn export_copy(&self, name: Name, id: &str) -> Result<Session, String> {
+        meros_volumes::check_name(id)?;
+        let own = id.to_owned();
+        let find = move |folder: &Folder| match folder.read_any(&own)? {
+            Some(record) if record.key() == name && record.spec.is_directory() => {
+                Ok((record.is_adopted, folder.data(&own)))
+            }
+            _ => Err(io::Error::other("this agent has no such copy")),
+        };
+        let (is_adopted, path) = self.folder.run(find).await?;
+        if is_adopted {
+            return Err("its data is in a volume of Docker: reinstate it first".to_owned());
+        }
+        // Its deletion waits.
+        let slot = self.lock_folder(id).await;
+        let started = transfer::start(|_, output| async move {
+            let _held = slot;
+            let output = BufWriter::with_capacity(PIECE_BYTES, output);
+            rights::with(&None, move || owner::act(|| pack_exactly(&path, output))).await
         });
         started.map_err(|error| error.to_string())
     }

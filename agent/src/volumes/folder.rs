@@ -4,7 +4,9 @@
 //! | --- | --- |
 //! | `key` | random bytes, by which the masters know this work directory under any agent's id |
 //! | `volumes/ID/volume.json` | a [`Record`] |
-//! | `volumes/ID/moved.json` | the same after the volume has moved away. Nothing reads it |
+//! | `volumes/ID/moved.json` | the same for a copy in the trash |
+//! | `volumes/ID/history-v1.json` | where a directory comes from: see [`copies`](super::copies) |
+//! | `notes-v1/ID.json` | the same for a volume with a driver |
 //! | `volumes/ID/data` | the files of a volume that is a directory. Without a record, they are never mounted |
 //! | `mounts/ID` | a mount point, or a folder with those of a CSI driver. Nothing here is ever removed with its contents |
 //! | `containers/CONTAINER.json` | the container's [`Mount`]s |
@@ -25,6 +27,9 @@ use serde::{Deserialize, Serialize};
 use crate::containerizer::lock;
 
 const RECORD: &str = "volume.json";
+const RETIRED_RECORD: &str = "moved.json";
+/// A disk is short if less than this is free, and also less than a twentieth.
+const FREE_BYTES_MIN: u64 = 1 << 30;
 
 #[derive(Debug, Clone)]
 pub(super) struct Folder {
@@ -50,6 +55,9 @@ pub(super) struct Record {
     pub(super) is_adopted: bool,
     /// Where its driver has mounted it.
     pub(super) mount_point: Option<PathBuf>,
+    /// It is in the trash.
+    #[serde(skip)]
+    pub(super) is_retired: bool,
 }
 
 /// A volume as a container gets it.
@@ -88,7 +96,15 @@ impl Record {
         meros_volumes::check_name(&id).and_then(|()| meros_volumes::check_name(&name))?;
         let spec =
             serde_json::from_str(&spec).map_err(|it| format!("its spec is unknown: {it}"))?;
-        Ok(Self { id, namespace, name, spec, is_adopted: false, mount_point: None })
+        Ok(Self {
+            id,
+            namespace,
+            name,
+            spec,
+            is_adopted: false,
+            mount_point: None,
+            is_retired: false,
+        })
     }
 
     pub(super) fn key(&self) -> Name {
@@ -123,11 +139,20 @@ impl Folder {
         self.path.join("mounts").join(id)
     }
 
+    /// `None` also for a copy in the trash.
     pub(super) fn read(&self, id: &str) -> io::Result<Option<Record>> {
-        let Some(stored) = unless_missing(fs::read(self.of(id).join(RECORD)))? else {
-            return Ok(None);
-        };
-        Ok(Some(Record { id: id.to_owned(), ..serde_json::from_slice(&stored)? }))
+        Ok(self.read_any(id)?.filter(|record| !record.is_retired))
+    }
+
+    pub(super) fn read_any(&self, id: &str) -> io::Result<Option<Record>> {
+        // The record may be renamed meanwhile, in either direction.
+        for (file, is_retired) in [(RECORD, false), (RETIRED_RECORD, true), (RECORD, false)] {
+            if let Some(stored) = unless_missing(fs::read(self.of(id).join(file)))? {
+                let record = serde_json::from_slice(&stored)?;
+                return Ok(Some(Record { id: id.to_owned(), is_retired, ..record }));
+            }
+        }
+        Ok(None)
     }
 
     /// Without those that can't be read: their own use fails.
@@ -135,14 +160,14 @@ impl Folder {
         names_in(&self.path.join("volumes")).filter_map(|id| self.read(&id).ok()?).collect()
     }
 
-    /// Those with this name, in any namespace. Reads no other record twice.
+    /// Those with this name, in any namespace and in the trash. Reads no other record twice.
     pub(super) fn records_named(&self, name: &str) -> Vec<Record> {
         let mut names = lock(&self.names);
         let (mut before, mut found) = (std::mem::take(&mut *names), Vec::new());
         for id in names_in(&self.path.join("volumes")) {
             if let Some(other) = before.remove(&id).filter(|it| it != name) {
                 names.insert(id, other);
-            } else if let Ok(Some(record)) = self.read(&id) {
+            } else if let Ok(Some(record)) = self.read_any(&id) {
                 names.insert(id, record.name.clone());
                 found.extend(Some(record).filter(|it| it.name == name));
             }
@@ -162,11 +187,28 @@ impl Folder {
         whole_file::sync_folder(&self.of(to))
     }
 
-    /// Keeps a volume's data from being mounted again, whatever the masters say later.
+    /// Keeps a volume's data from being mounted again, also by masters that have lost this order.
     pub(super) fn retire(&self, id: &str) -> io::Result<()> {
+        self.rename_record(id, RECORD, RETIRED_RECORD)
+    }
+
+    pub(super) fn undo_retirement(&self, id: &str) -> io::Result<()> {
+        self.rename_record(id, RETIRED_RECORD, RECORD)
+    }
+
+    /// Whether the disk is short, and the trash takes some of it.
+    pub(super) fn is_crowded_by_trash(&self) -> io::Result<bool> {
+        let disk = rustix::fs::statvfs(&self.path)?;
+        let is_short = disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN
+            && disk.f_bavail < disk.f_blocks / 20;
+        let is_retired = |id: String| self.of(&id).join(RETIRED_RECORD).exists();
+        Ok(is_short && names_in(&self.path.join("volumes")).any(is_retired))
+    }
+
+    fn rename_record(&self, id: &str, from: &str, to: &str) -> io::Result<()> {
         meros_volumes::check_name(id).map_err(io::Error::other)?;
-        let record = self.of(id).join(RECORD);
-        let renamed = unless_missing(fs::rename(&record, record.with_file_name("moved.json")))?;
+        let record = self.of(id).join(from);
+        let renamed = unless_missing(fs::rename(&record, record.with_file_name(to)))?;
         renamed.map_or(Ok(()), |()| whole_file::sync_folder(&record))
     }
 
@@ -221,7 +263,7 @@ pub(crate) fn kept_in(path: PathBuf) -> Vec<String> {
     records.filter(|it| it.spec.is_directory() && !it.is_adopted).map(|it| it.name).collect()
 }
 
-fn names_in(folder: &Path) -> impl Iterator<Item = String> + use<> {
+pub(super) fn names_in(folder: &Path) -> impl Iterator<Item = String> + use<> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.filter_map(|it| it.file_name().into_string().ok())
 }

@@ -21,6 +21,7 @@ use tonic::{Code, Response, Status};
 use tracing::warn;
 
 use super::folder::Name;
+use super::state::Volumes;
 use crate::containerizer::lock;
 use crate::link::Registration;
 
@@ -34,8 +35,8 @@ const DUTIES_BYTES_MAX: usize = 64 << 20;
 /// One stream to a leader.
 #[derive(Debug)]
 pub(super) struct Session {
-    client: VolumesClient<Channel>,
-    agent: Agent,
+    pub(super) client: VolumesClient<Channel>,
+    pub(super) agent: Agent,
 }
 
 #[derive(Debug, Default)]
@@ -146,7 +147,12 @@ impl Leader {
     }
 
     /// Keeps a stream open while the agent is registered. `agent` lacks its id.
-    pub(super) async fn follow(&self, mut way: crate::networks::Leader, agent: Agent) {
+    pub(super) async fn follow(
+        &self,
+        volumes: &Volumes,
+        mut way: crate::networks::Leader,
+        agent: Agent,
+    ) {
         loop {
             let registration = way.registration.borrow_and_update().clone();
             let staying = async {
@@ -154,7 +160,7 @@ impl Leader {
                     return std::future::pending().await;
                 };
                 let agent = Agent { id: id.to_string(), ..agent.clone() };
-                self.stay(&master, &agent, &way.identities).await
+                self.stay(volumes, &master, &agent, &way.identities).await
             };
             let changed = tokio::select! {
                 never = staying => match never {},
@@ -167,10 +173,16 @@ impl Leader {
         }
     }
 
-    async fn stay(&self, master: &str, agent: &Agent, identities: &Identities) -> Infallible {
+    async fn stay(
+        &self,
+        volumes: &Volumes,
+        master: &str,
+        agent: &Agent,
+        identities: &Identities,
+    ) -> Infallible {
         let (mut pause, mut has_warned) = (RETRY_MIN, false);
         loop {
-            let Err(status) = self.carry(master, agent, identities).await;
+            let Err(status) = self.carry(volumes, master, agent, identities).await;
             self.session.send_replace(None);
             *lock(&self.obstacle) = Some(status.message().to_owned());
             // Not at once: an agent that was removed learns that from its link.
@@ -187,6 +199,7 @@ impl Leader {
 
     async fn carry(
         &self,
+        volumes: &Volumes,
         master: &str,
         agent: &Agent,
         identities: &Identities,
@@ -196,9 +209,10 @@ impl Leader {
         let channel = connector.connect(master, CONNECT_TIMEOUT).await;
         let mut client = VolumesClient::new(channel.map_err(Status::unavailable)?)
             .max_decoding_message_size(DUTIES_BYTES_MAX);
+        let session = Session { client: client.clone(), agent: agent.clone() };
+        volumes.report_in(&session, None).await?;
         let joined = timeout(KEEP_ALIVE, client.join(agent.clone())).await.map_err(silent)??;
-        let (mut all, mut session) =
-            (joined.into_inner(), Some(Session { client, agent: agent.clone() }));
+        let (mut all, mut session) = (joined.into_inner(), Some(session));
         while let Some(duties) = timeout(2 * KEEP_ALIVE, all.message()).await.map_err(silent)?? {
             self.duties.send_replace(duties);
             if let Some(session) = session.take() {

@@ -3,7 +3,8 @@
 //! A container [`acquire`]s its volumes: they are claimed at the [`leader`], and one of the [`drivers`] makes each a
 //! path of the host. [`upkeep`] gives back what no container has, and deletes what was removed. What the agent has to
 //! remember is in its [`folder`]. [`archives`], [`backups`] and an [`adoption`] claim a volume for its [`own_use`], and
-//! [`moves`] copy it without a claim.
+//! [`moves`] copy it without a claim. The agent [`reports`] its [`copies`] to the leader, keeps the [`trash`], and replaces
+//! [`dead_mounts`].
 //!
 //! Invariants: a volume is mounted only under a claim, and a claim is released only after the unmount. Data is deleted
 //! only on the leader's order. Each volume has a lock of its own, so one that hangs delays no other.
@@ -12,14 +13,18 @@ mod acquire;
 mod adoption;
 mod archives;
 pub(crate) mod backups;
+mod copies;
 mod databases;
+mod dead_mounts;
 mod drivers;
 mod folder;
 mod leader;
 mod moves;
 mod own_use;
+mod reports;
 mod state;
 mod stored;
+mod trash;
 mod upkeep;
 mod writers;
 

@@ -22,6 +22,8 @@ pub(crate) struct Volumes {
     /// Made for the first volume.
     pub(super) key: SetOnce<Vec<u8>>,
     pub(super) making_key: tokio::sync::Mutex<()>,
+    /// Held from the reading of the disk to the answer to its report.
+    pub(super) reporting: tokio::sync::Mutex<()>,
     pub(super) uses: Mutex<Uses>,
     pub(super) writers: super::writers::Writers,
     /// A volume has lost its last container.
@@ -62,11 +64,13 @@ pub(super) struct Opened {
     pub(super) is_new: bool,
     /// The volume's author has chosen the path.
     pub(super) is_host_path: bool,
+    /// That of a driver's mount, once it was seen.
+    pub(super) device: Option<u64>,
 }
 
 impl Opened {
     pub(super) fn at(path: PathBuf) -> Self {
-        Self { path, is_new: false, is_host_path: false }
+        Self { path, is_new: false, is_host_path: false, device: None }
     }
 }
 
@@ -102,6 +106,7 @@ impl Volumes {
         Ok(Arc::new(Self {
             key: SetOnce::new_with(folder.key()?),
             making_key: tokio::sync::Mutex::default(),
+            reporting: tokio::sync::Mutex::default(),
             folder,
             drivers,
             leader: Leader::default(),
@@ -149,12 +154,16 @@ impl Volumes {
 
     /// Runs `work` while nothing else writes or deletes the folder with this id.
     pub(super) async fn alone_in<T>(&self, id: &str, work: impl Future<Output = T>) -> T {
-        // No namespace has this name.
-        let name = (String::new(), id.to_owned());
-        let slot = self.slot(&name).await;
+        let slot = self.lock_folder(id).await;
         let result = work.await;
-        self.drop_slot(&name, slot);
+        self.drop_slot(&(String::new(), id.to_owned()), slot);
         result
+    }
+
+    /// The lock of [`Self::alone_in`].
+    pub(super) async fn lock_folder(&self, id: &str) -> OwnedMutexGuard<Slot> {
+        // No namespace has this name.
+        self.slot(&(String::new(), id.to_owned())).await
     }
 
     /// Gives up the lock of an empty slot, and forgets it unless somebody waits for it.

@@ -40,10 +40,13 @@ impl Volumes {
         hostname: String,
         core: Mailbox,
     ) {
-        let agent = Agent { id: String::new(), hostname, key: self.key.wait().await.clone() };
+        let key = self.key.wait().await.clone();
+        let agent = Agent { id: String::new(), hostname, key, confirms_trash: true };
         let sending = self.send_moving(RoleClient::new(way.identities.clone()));
         tokio::join!(
-            self.leader.follow(way, agent),
+            self.leader.follow(&self, way, agent),
+            self.tend_trash(),
+            self.watch_mounts(&core),
             self.start_jobs(),
             self.report_writers(),
             self.follow_moves(&core),
@@ -71,24 +74,13 @@ impl Volumes {
     }
 
     async fn follow_moves(&self, core: &Mailbox) {
-        let (mut duties, mut retired) = (self.leader.duties.subscribe(), HashSet::new());
+        let mut duties = self.leader.duties.subscribe();
         loop {
             // A container that comes later asks the leader, which refuses it.
             for name in self.leader.stopped() {
                 let containers = lock(&self.uses).containers_of(&name).cloned().collect();
                 // It fails when the agent stops.
                 let _ = core.send(Input::Evict(containers)).await;
-            }
-            let ids = HashSet::from_iter(
-                self.leader.duties.borrow().retired.iter().map(|it| it.id.clone()),
-            );
-            retired.retain(|it| ids.contains(it));
-            for id in &ids - &retired {
-                let own = id.clone();
-                match self.folder.run(move |it| it.retire(&own)).await {
-                    Ok(()) => drop(retired.insert(id)),
-                    Err(reason) => warn!(id, reason, "could not mark a volume as moved away"),
-                }
             }
             if duties.changed().await.is_err() {
                 return;
@@ -168,15 +160,25 @@ impl Volumes {
     }
 
     async fn carry_out_deletion(&self, id: &str) -> Result<(), String> {
-        let order = self.leader.duties.borrow().deletions.iter().find(|it| it.id == id).cloned();
-        let Some(volume) = order else { return Ok(()) };
+        let order = {
+            let duties = self.leader.duties.borrow();
+            let volume = duties.deletions.iter().find(|it| it.id == id).cloned();
+            volume.map(|volume| (volume, duties.unfinished.iter().any(|it| it == id)))
+        };
+        let Some((volume, is_unfinished)) = order else { return Ok(()) };
         // Others have storage of their own id, so a new volume of the name need not wait.
         let _slot = match Record::of(&volume)?.spec.storage()? {
             Storage::Plugin(_) => Some(self.slot(&name_of(&volume)).await),
             _ => None,
         };
         // A cancelled move may still write to its copy.
-        self.alone_in(id, self.delete(&volume)).await
+        let deletion = async {
+            match is_unfinished && self.withholds(&volume).await? {
+                true => Ok(()),
+                false => self.delete(&volume).await,
+            }
+        };
+        self.alone_in(id, deletion).await
     }
 
     /// A plugin's volume must be locked.
@@ -189,6 +191,9 @@ impl Volumes {
         if let Storage::Plugin(_) = record.spec.storage()? {
             lock(&self.uses).deleted.insert(record.id.clone());
         }
+        self.folder.run(move |it| it.forget_note(&record.id)).await?;
+        // A report that still has the copy would bring it back if it came after the confirmation.
+        drop(self.reporting.lock().await);
         self.leader.confirm(volume, Step::Deleted(true)).await
     }
 }

@@ -45,6 +45,7 @@ impl Volumes {
         let has_holes = restic.restore(snapshot, &entries).await?;
         let complete = move |stage: &Folder| {
             let (restored, data) = (only_directory_in(&entries)?, stage.data(&record.id));
+            stage.note_arrival(&record, meros_volumes::History::default())?;
             stage.write(&record)?;
             owner::act(|| fs::rename(restored, &data))?;
             if !has_holes {

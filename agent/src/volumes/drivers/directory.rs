@@ -11,6 +11,8 @@ use crate::runtimes::Runtimes;
 use crate::volumes::folder::{Folder, Record};
 
 const LOST: &str = "its data is missing on this agent";
+const CROWDED: &str = "the agent's disk is nearly full, and has volumes in the trash: \
+    `meros volume list --removed` shows them, and `meros volume remove --purge ID` deletes one";
 
 pub(super) struct Directory<'a> {
     pub(super) folder: &'a Folder,
@@ -47,7 +49,8 @@ impl Driver for Directory<'_> {
 
     fn delete(&self) -> Step<'_, ()> {
         Box::pin(async {
-            if self.stored().await?.is_some_and(|it| it.is_adopted) {
+            let id = self.record.id.clone();
+            if self.folder.run(move |it| it.read_any(&id)).await?.is_some_and(|it| it.is_adopted) {
                 self.daemon()?.remove_volume(&self.record.name).await?;
             }
             let id = self.record.id.clone();
@@ -67,10 +70,16 @@ impl Directory<'_> {
         let all = self.folder.run(move |it| Ok(it.records_named(&name))).await?;
         // Nobody has removed it, so the masters have lost it: they were restored from a backup, for example.
         let forgotten = all.iter().find(|it| {
-            it.key() == own.key() && it.spec.is_directory() && !creation.removed.contains(&it.id)
+            it.key() == own.key()
+                && it.spec.is_directory()
+                && !it.is_retired
+                && !creation.removed.contains(&it.id)
         });
         if let Some(Record { id, .. }) = forgotten.cloned() {
             return self.folder.run(move |it| it.rename(&id, &own.id)).await;
+        }
+        if self.folder.run(Folder::is_crowded_by_trash).await? {
+            return Err(CROWDED.to_owned());
         }
         let is_taken = all.iter().any(|it| it.is_adopted);
         let is_adopted = creation.may_adopt && !is_taken && self.is_in_docker(creation).await?;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::{Creation, Driver, Opened, STEP_WAIT_MAX, Scope, Step, is_mount_point};
+use crate::volumes::dead_mounts::device_of;
 use crate::volumes::folder::Record;
 
 /// Where Docker looks for plugins.
@@ -58,7 +59,7 @@ impl Driver for Plugin<'_> {
             let mounted = self.call("VolumeDriver.Mount", self.mounting()).await??;
             let path = mounted["Mountpoint"].as_str().filter(|it| it.starts_with('/'));
             let path = path.ok_or_else(|| format!("the plugin '{}' names no path", self.name))?;
-            Ok(Opened::at(path.into()))
+            Ok(Opened { device: device_of(path.into()).await, ..Opened::at(path.into()) })
         })
     }
 

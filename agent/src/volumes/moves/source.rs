@@ -208,6 +208,12 @@ impl Departure {
         // The tasks have to outlast a backup, which may have quiesced them.
         let _turn = self.volumes.backup_turn(&name_of(&self.volume)).await;
         self.report_readiness_until(|it| it.is_frozen).await;
+        let (record, copy) =
+            (Record::of(&self.volume).map_err(io::Error::other)?, self.copy.id.clone());
+        let seal =
+            self.volumes.folder.run(move |it| it.update(&record, |it| it.sealed_for = Some(copy)));
+        // The disk may be full. Without the seal, restored masters ask an operator.
+        let _ = seal.await;
         rights::with(&None, || sender.finish()).await?;
         self.report_readiness_until(|_| false).await;
         Ok(())

@@ -73,16 +73,21 @@ impl Volumes {
         output: mpsc::Sender<Bytes>,
     ) -> Option<()> {
         // While this waited, the copy may have been deleted, or have become the volume.
-        let Move { volume, copy, round, .. } = self.leader.attend(ticket).await.ok()?;
+        let Move { volume, copy, round, history, .. } = self.leader.attend(ticket).await.ok()?;
         let copy = Volume { id: copy, ..volume? };
         let (folder, stored) = (self.folder.clone(), Record::of(&copy));
         let write = move || {
             let stored = stored.map_err(io::Error::other)?;
+            // Restored masters may repeat a move that has ended.
+            if folder.copy(&stored.id)?.is_some_and(|(_, it)| !it.is_unused || it.is_retired) {
+                return Err(io::Error::other("the target has had this copy as the volume already"));
+            }
             let data = folder.data(&stored.id);
             private::make_folder(&data.with_file_name(""))?;
             fs::create_dir_all(&data)?;
             let tree = open_tree(&data, output.clone())?;
             receive(tree, &mut Reader::of(input), &mut Writer(output, record))?;
+            folder.note_arrival(&stored, serde_json::from_str(&history).unwrap_or_default())?;
             folder.write(&stored)
         };
         let progress = match rights::with(&None, write).await {

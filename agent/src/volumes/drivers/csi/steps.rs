@@ -43,6 +43,13 @@ impl Driver for Csi<'_> {
             }
             let context = session.publish(may_be_published).await?;
             let opened = session.mount(context).await?;
+            let (record, mut state) = (self.record.clone(), session.state.clone());
+            state.nodes.retain(|node| node.id == own);
+            state.resize = None;
+            let note =
+                self.volumes.folder.run(move |it| it.update(&record, |it| it.csi = Some(state)));
+            // Only masters that lose the volume need it.
+            let _ = note.await;
             session.expand_file_system().await?;
             Ok(opened)
         })
