@@ -15,7 +15,7 @@ use crate::cluster::quotas::Quotas;
 use crate::cluster::routes::Routes;
 use crate::cluster::statuses::Status;
 use crate::commands::network::Hosts;
-use crate::commands::{backup, job, upgrade};
+use crate::commands::{backup, job, upgrade, volume};
 use crate::failure::Failure;
 use crate::output::format::Format;
 use crate::output::numbers::ago;
@@ -91,8 +91,9 @@ pub(super) async fn find(
     }
     all.extend(apps.iter().filter_map(of_app));
     all.extend(jobs.iter().filter_map(of_job));
+    all.extend(findings.take("volumes", volume::problems(master).await, false));
     all.extend(findings.take("backups", backup::list::problems(master).await, false));
-    all.extend(crate::commands::volume::settings::writer_problems(master).await);
+    all.extend(volume::settings::writer_problems(master).await);
     all.extend(findings.take("routes", Routes::attention(master).await, false));
     Findings { problems: all, ..findings }
 }

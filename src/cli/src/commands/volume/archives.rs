@@ -5,13 +5,14 @@ use std::io::{self, BufReader, IsTerminal as _, Write};
 use std::path::Path;
 use std::rc::Rc;
 
-use meros_objects::Spec;
-use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume::{Found, Home, Volume};
+use meros_objects::{Key, Spec};
 use meros_proto::ids::ContainerId;
 use meros_runtime::whole_file::sync_folder;
 use meros_sdk::http::StatusCode;
 use serde_json::json;
 
+use super::trash;
 use crate::client::api::Api;
 use crate::client::session::{PIECE_BYTES, Session, Transfer};
 use crate::cluster::agents::{Agent, Agents, State};
@@ -27,6 +28,12 @@ pub(crate) struct Export {
     name: String,
     /// The archive to write, or - for standard output
     file: String,
+    /// Export a copy in the trash. NAME may be its id in `meros volume list --removed`
+    #[arg(long)]
+    removed: bool,
+    /// Export this copy of a volume with a conflict: the beginning of its id, or its agent's host name
+    #[arg(long, conflicts_with = "removed")]
+    copy: Option<String>,
     #[command(flatten)]
     place: Place,
 }
@@ -47,23 +54,24 @@ pub(crate) struct Import {
     place: Place,
 }
 
-pub(super) async fn export(Export { name, file, place }: Export) -> Result<(), Failure> {
+pub(super) async fn export(
+    Export { name, file, removed, copy, place }: Export,
+) -> Result<(), Failure> {
     if file == "-" && io::stdout().is_terminal() {
         return Err(
             Failure::new("standard output is a terminal").hint("name a file, or redirect it")
         );
     }
-    let volume = place.objects(Volume::KIND).get(&name).await?;
-    let (status, title) = (volume.volume_status(), volume.key.to_string());
-    let home = status
-        .agent
-        .filter(|_| status.generation > 0)
-        .ok_or_else(|| Failure::new(format!("no agent has data of the {title}")))?;
-    let agent = choose(&place, Some(&home.id)).await?;
-    if !status.claims.is_empty() {
-        errln!("warning: the {title} is in use, so its files may change while they are read");
-    }
-    let (_, mut archive) = open("volume-out", &name, &agent, &place, &[]).await?;
+    let (title, mut archive) = if removed {
+        let (key, entry) = trash::find_in_trash(&place, &name).await?;
+        open_copy(&key, (&entry.status.id, &entry.agent), &place).await?
+    } else if let Some(wanted) = copy {
+        let volume = place.objects(Volume::KIND).get(&name).await?;
+        let (Found { agent, copy }, _) = trash::find_candidate(&volume, &wanted)?;
+        open_copy(&volume.key, (&copy.id, &agent), &place).await?
+    } else {
+        open_volume(&name, &place).await?
+    };
     if file == "-" {
         while let Some(piece) = next(&mut archive, &title).await? {
             raw::print(piece.as_ref())?;
@@ -73,6 +81,35 @@ pub(super) async fn export(Export { name, file, place }: Export) -> Result<(), F
     with_progress("exporting", save(archive, &title, &file)).await?;
     outln!("{title} is exported to {file}");
     Ok(())
+}
+
+/// Returns its title, and its archive.
+async fn open_volume(name: &str, place: &Place) -> Result<(String, Transfer), Failure> {
+    let volume = place.objects(Volume::KIND).get(name).await?;
+    let (status, title) = (volume.volume_status(), volume.key.to_string());
+    let home = status
+        .agent
+        .filter(|_| status.generation > 0)
+        .ok_or_else(|| Failure::new(format!("no agent has data of the {title}")))?;
+    let agent = choose(place, Some(&home.id)).await?;
+    if !status.claims.is_empty() {
+        errln!("warning: the {title} is in use, so its files may change while they are read");
+    }
+    Ok((title, open("volume-out", name, &agent, place, &[]).await?.1))
+}
+
+/// The same for a copy that no task can have, so that it needs no claim.
+async fn open_copy(
+    volume: &Key,
+    (id, home): (&str, &Home),
+    place: &Place,
+) -> Result<(String, Transfer), Failure> {
+    if home.id.is_empty() {
+        return Err(Failure::new(format!("no agent has that copy of the {volume}")));
+    }
+    let session = session_on(&choose(place, Some(&home.id)).await?)?;
+    let query = [("namespace", &*volume.namespace), ("name", &*volume.name), ("copy", id)];
+    Ok((format!("copy {id} of the {volume}"), session.open("volume-out", &query).await?))
 }
 
 /// A regular file is replaced only by a complete archive.
@@ -150,9 +187,13 @@ async fn open(
     options: &[(&str, &str)],
 ) -> Result<(Session, Transfer), Failure> {
     let grant = place.objects(Volume::KIND).grant(name, &agent.id).await?;
-    let parent = ContainerId::parse("volumes").expect("it is plain");
-    let session = Session::inside(&Rc::new(agent.api().without_timeout()), &parent)?;
+    let session = session_on(agent)?;
     let query = [&[("name", name), ("grant", grant.as_str())][..], options].concat();
     let transfer = session.open(kind, &query).await?;
     Ok((session, transfer))
+}
+
+fn session_on(agent: &Agent) -> Result<Session, Failure> {
+    let parent = ContainerId::parse("volumes").expect("it is plain");
+    Session::inside(&Rc::new(agent.api().without_timeout()), &parent)
 }

@@ -6,8 +6,10 @@ mod groups;
 mod moves;
 mod resize;
 pub(super) mod settings;
+mod trash;
 
 pub(super) use evacuation::Evacuation;
+pub(super) use trash::problems;
 
 use std::collections::BTreeMap;
 
@@ -36,7 +38,7 @@ pub(crate) enum Order {
         /// Only those of this namespace
         #[arg(long, short = 'n', value_name = "NAME")]
         namespace: Option<String>,
-        /// List the removed and moved volumes whose agents have yet to delete the data
+        /// List the trash: removed volumes and replaced copies, each under its id
         #[arg(long, conflicts_with = "namespace")]
         removed: bool,
         #[command(flatten)]
@@ -67,16 +69,12 @@ pub(crate) enum Order {
     Export(archives::Export),
     /// Give a new volume the files of a tar archive
     Import(archives::Import),
-    /// Remove volumes that no task uses, with their data
-    Remove {
-        /// Their names
-        #[arg(required = true)]
-        names: Vec<String>,
-        #[command(flatten)]
-        confirmation: Confirmation,
-        #[command(flatten)]
-        place: Place,
-    },
+    /// Remove volumes that no task uses. Their data stays in the trash for a day
+    Remove(trash::Remove),
+    /// Make a removed volume or a replaced copy the volume again
+    Reinstate(trash::Reinstate),
+    /// End a conflict between a volume's copies. The others go to the trash
+    Choose(trash::Choose),
 }
 
 #[derive(Debug, clap::Args)]
@@ -122,27 +120,9 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Move(flags) => moves::run(flags).await,
         Order::Export(flags) => archives::export(flags).await,
         Order::Import(flags) => archives::import(flags).await,
-        Order::Remove { names, confirmation, place } => {
-            let objects = place.objects(Volume::KIND);
-            let mut with_data = Vec::new();
-            for name in &names {
-                let volume = objects.get(name).await?;
-                let keeps_data = |it: Volume| {
-                    matches!(it.storage(), Ok(Storage::HostPath(_) | Storage::Nfs { .. }))
-                };
-                let (spec, status) = (volume.spec().unwrap_or_default(), volume.volume_status());
-                let has_data =
-                    status.csi.map_or(status.agent.is_some(), |it| it.owns_storage(&spec));
-                if has_data && !keeps_data(spec) {
-                    with_data.push(name.as_str());
-                }
-            }
-            if !with_data.is_empty() {
-                confirmation
-                    .ask_or_warn(&format!("this deletes the data in {}", with_data.join(", ")))?;
-            }
-            objects.remove(&names).await
-        }
+        Order::Remove(flags) => trash::remove(flags).await,
+        Order::Reinstate(flags) => trash::reinstate(flags).await,
+        Order::Choose(flags) => trash::choose(flags).await,
     }
 }
 
@@ -252,6 +232,8 @@ fn row(volume: &Object) -> Vec<String> {
 
 pub(super) fn state_of(status: &Status) -> String {
     match (&status.moving, status.claims.len(), status.generation) {
+        _ if status.conflict.is_some() => "blocked by a conflict".to_owned(),
+        _ if status.reinstating => "being reinstated".to_owned(),
         (Some(it), ..) if it.stops_tasks => format!("moving to {}, tasks stopped", it.target()),
         (Some(it), ..) if it.is_ready && it.waits_for_tasks => {
             format!("moving to {} once its tasks end", it.target())

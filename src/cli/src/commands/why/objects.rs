@@ -110,6 +110,7 @@ async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
                 "writers",
                 crate::commands::volume::settings::describe_writers(&status),
             )]);
+            facts::print([("reason", object.volume_trouble().unwrap_or_default())]);
             facts::print([("last move", status.move_failure.unwrap_or_default())]);
         } else if [Secret::KIND.name, Config::KIND.name].contains(&kind.name) {
             facts::print([("used by", users(cluster, object).await)]);
