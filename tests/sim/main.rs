@@ -36,6 +36,7 @@ mod operators;
 mod schedule;
 mod trace;
 
+mod disks;
 mod networks;
 mod scenarios;
 mod seeds;
