@@ -144,6 +144,7 @@ async fn start_project_twice(dev: &Dev, name: &str) {
 async fn remove_project(dev: &Dev) {
     check(&dev.verb(&["compose", "down", "--volumes"]).await, 0, &["remove volume"]);
     assert_eq!(volume_names(&dev.master).await, json!([]));
+    crate::cluster_volumes::empty_trash(&dev.master).await;
 }
 
 #[tokio::test]
@@ -213,7 +214,7 @@ async fn services_share_a_volume_with_docker_whose_own_volumes_keep_their_data()
     has_starts(&dev, "new", "xx").await;
     assert_eq!(volume_names(&dev.master).await, json!([name]));
     check(&dev.verb(&["app", "remove", "new"]).await, 0, &[]);
-    check(&dev.verb(&["volume", "remove", &name]).await, 0, &[]);
+    check(&dev.verb(&["volume", "remove", "--purge", &name]).await, 0, &[]);
     dev.stop().await;
 }
 

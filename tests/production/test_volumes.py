@@ -39,8 +39,19 @@ class Volumes(Hosts):
             job = f"job run --image busybox -v {volume['name']}:/data"
             self.assertEqual(meros(one, f"{job} --name shop.reader -- cat /data/starts").strip(), "xx")
             self.assertEqual(meros(one, f"{job} -- ls /data").strip(), "")
+            self.assert_refused(one, f"volume remove -n shop {volume['name']}", "the job shop.reader names")
+            meros(one, "job remove shop.reader")
             meros(one, f"{compose} down --volumes")
             self.assertEqual([it["namespace"] for it in json.loads(meros(one, "volume list --json"))], ["default"])
+
+            # The trash of a namespace is open to its members, and to no others.
+            meros(one, "namespace create blog")
+            self.tokens = {name: meros(one, f"token create ci -n {name} --policy deployer").strip() for name in ("shop", "blog")}
+            [entry] = json.loads(self.member("shop", "volume list --removed --json"))
+            self.assertEqual(json.loads(self.member("blog", "volume list --removed --json")), [])
+            self.assertEqual(self.member("shop", f"volume export --removed {entry['name']} - | tar -xO starts").strip(), "xx")
+            self.member("shop", f"volume reinstate {entry['name']}")
+            self.assertEqual(meros(one, f"{job} --name shop.reader -- cat /data/starts").strip(), "xx")
 
     def test_a_tenants_database_and_then_the_masters_come_back_from_backups(self):
         with self.logs_on_failure():

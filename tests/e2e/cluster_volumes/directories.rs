@@ -7,7 +7,7 @@ use meros_agent::Inventory;
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{all_deleted, folder, kill, mount, released, status, task};
+use super::{all_deleted, empty_trash, folder, kill, mount, released, status, task};
 use crate::app_waiting::check;
 use crate::cluster::{AWAY, Role, Roles, registered};
 use crate::home::Home;
@@ -72,7 +72,7 @@ async fn data_outlives_tasks_and_agents_and_goes_only_on_request() {
     let old_id = status(master, "db").await["agent"]["id"].take();
     drop(scheduler);
     first.stop_allowing(AWAY).await;
-    check(&meros(home, master, "volume rm brief").await, 0, &["deletes the data in brief"]);
+    check(&meros(home, master, "volume rm brief --purge").await, 0, &["deletes the data in brief"]);
     check(&meros(home, master, "volume ls --removed").await, 0, &["brief", "127.0.0.1"]);
     assert!(brief.exists());
     let mut left = Inventory::read(&home.path().join("agent-1"), home.path()).expect("its log");
@@ -146,7 +146,8 @@ async fn a_namespace_has_its_own_volumes_and_needs_a_privilege_for_options() {
     let closed = json!({"spec": {"removing": true}});
     master.put("/objects/namespaces/shop", &closed).await.expect(200);
     master.delete("/objects/namespaces/shop").await.expect(204);
-    all_deleted(master).await;
+    assert!(own.exists(), "it is in the trash");
+    empty_trash(master).await;
     assert!(!own.exists() && home.path().join("bound/kept").exists());
     roles.stop().await;
 }

@@ -124,6 +124,16 @@ async fn a_plugin_mounts_once_for_all_tasks_and_delays_only_its_own() {
     released(master, "db").await;
     assert_eq!(local.calls("db"), "Create Mount Unmount Remove Create Mount Unmount");
 
+    // As when the plugin restarts, the task's mount leads nowhere.
+    launch(&mut scheduler, "stale", task("sleep 600", "db"), false).await;
+    scheduler.status_of("TASK_RUNNING").await;
+    fs::rename(home.join("db"), home.join("dead")).expect("it is ours");
+    scheduler.status_of("TASK_KILLED").await;
+    fs::rename(home.join("dead"), home.join("db")).expect("it is ours");
+    run(&mut scheduler, "healed", task("true", "db"), "TASK_FINISHED").await;
+    released(master, "db").await;
+    assert!(local.calls("db").ends_with("Create Mount Unmount Mount Unmount Mount Unmount"));
+
     fs::remove_dir(home.join("db")).expect("it is empty");
     for (named, why) in [
         ("db", "its data is missing"),
@@ -137,7 +147,7 @@ async fn a_plugin_mounts_once_for_all_tasks_and_delays_only_its_own() {
     released(master, "moving").await;
     assert_eq!(global.calls("moving"), "Create Mount Unmount");
     assert!(status(master, "moving").await["agent"].is_null(), "any agent may have it next");
-    roles.agents.remove(0).stop_allowing(AWAY).await;
+    roles.agents.remove(0).stop_allowing(&[AWAY, &["mount is dead"]].concat()).await;
     roles.stop_allowing(AWAY).await;
 }
 

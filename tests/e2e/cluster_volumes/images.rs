@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::{all_deleted, mount, released};
+use super::{empty_trash, mount, released};
 use crate::app_waiting::check;
 use crate::cluster::Roles;
 use crate::scheduler::Scheduler;
@@ -111,7 +111,8 @@ async fn a_docker_volume_keeps_its_data_and_confined_tasks_get_their_own() {
     assert_eq!(fs::read_to_string(&file).expect("it is there"), "old\nnew\n");
     released(master, &name).await;
     check(&meros(home, master, &format!("volume rm {name}")).await, 0, &[]);
-    all_deleted(master).await;
+    assert!(file.exists(), "it is in the trash");
+    empty_trash(master).await;
     assert_eq!(docker(&socket, &["volume", "inspect", &name]), None);
     roles.stop().await;
 }

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::images::{docker, in_image, with_docker};
-use super::{all_deleted, kill, status};
+use super::{empty_trash, kill, status};
 use crate::app_waiting::check;
 use crate::cluster::{AWAY, Roles, registered};
 use crate::http::text;
@@ -209,7 +209,7 @@ async fn a_project_starts_on_the_agent_whose_daemon_has_its_volume() {
     prints(&roles.home, text(&task["id"]), "old").await;
     assert!(!compose("up").await.stdout.contains(&change));
     check(&compose("down --volumes").await, 0, &[]);
-    all_deleted(master).await;
+    empty_trash(master).await;
     marathon.stop().await;
     roles.stop().await;
 }

@@ -4,6 +4,7 @@ mod archives;
 mod backups;
 mod csi;
 mod directories;
+mod disks;
 mod drivers;
 mod images;
 mod kept_data;
@@ -60,6 +61,18 @@ async fn all_deleted(master: &Api) {
         if list(&all).is_empty() { Ok(()) } else { Err(all) }
     })
     .await;
+}
+
+/// Purges all that is in the trash, and waits until it is deleted.
+pub(crate) async fn empty_trash(master: &Api) {
+    for entry in list(&master.get("/objects/volume-deletions").await) {
+        let [namespace, name] = ["namespace", "name"].map(|key| text(&entry["spec"][key]));
+        let path = format!("/objects/volumes/{name}/copies?namespace={namespace}");
+        let answer = master.post(&path, &json!({"step": "purge", "id": entry["name"]})).await;
+        // One that wasn't kept may be gone by now.
+        assert!(answer.status == 204 || answer.text.contains("no such copy"), "{answer:?}");
+    }
+    all_deleted(master).await;
 }
 
 fn kill(task: &str) -> Value {

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::{all_deleted, status};
 use crate::app_waiting::check;
 use crate::cluster::{AWAY, Role, Roles, registered};
+use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::{deploy, running};
 use crate::process::{Ended, Process};
@@ -25,14 +26,23 @@ const WRITER: &str = "trap 'ends=1' TERM; n=$(wc -l <HOME/acknowledged); \
 const FLAGS: &[&str] = &["--anonymous-exec", "--recovery-timeout", "5mins"];
 
 /// Two agents, and an app that writes to the volume `db` on the first.
-struct Cluster {
-    marathon: Role,
-    roles: Roles,
+pub(super) struct Cluster {
+    pub(super) marathon: Role,
+    pub(super) roles: Roles,
 }
 
 impl Cluster {
-    async fn start() -> Self {
-        let mut roles = Roles::start(0).await;
+    pub(super) async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    pub(super) async fn start_with(master_flags: &[&str]) -> Self {
+        let home = Home::new();
+        let work_dir = home.join("master");
+        let master =
+            Role::start(&home, "master", &[&["--work-dir", &work_dir], master_flags].concat())
+                .await;
+        let mut roles = Roles { agents: Vec::new(), master, home };
         roles.agents.push(roles.agent(1, FLAGS).await);
         let marathon = roles.marathon().await;
         roles.home.write("acknowledged", "");
@@ -51,11 +61,11 @@ impl Cluster {
         self.roles.run(&self.marathon.address(), line)
     }
 
-    async fn run(&self, line: &str) -> Ended {
+    pub(super) async fn run(&self, line: &str) -> Ended {
         self.begin(line).ended().await
     }
 
-    async fn until_shown(&self, line: &str, part: &str) {
+    pub(super) async fn until_shown(&self, line: &str, part: &str) {
         until(part, async || {
             let shown = self.run(line).await.stdout;
             if shown.contains(part) { Ok(()) } else { Err(shown) }
@@ -67,7 +77,7 @@ impl Cluster {
         self.roles.home.path().join(format!("agent-{agent}/cluster-volumes-v1"))
     }
 
-    async fn data(&self, agent: usize) -> PathBuf {
+    pub(super) async fn data(&self, agent: usize) -> PathBuf {
         let status = status(&self.roles.master.api, "db").await;
         assert_eq!(status["agent"]["hostname"], format!("127.0.0.{agent}"), "{status}");
         self.folder(agent).join("volumes").join(text(&status["id"])).join("data")
@@ -78,7 +88,7 @@ impl Cluster {
     }
 
     /// Checks that the app writes on this agent, and that no line is lost. Returns its task.
-    async fn writes_on(&self, agent: usize) -> Value {
+    pub(super) async fn writes_on(&self, agent: usize) -> Value {
         let log = self.data(agent).await.join("log");
         let lines = |path| fs::read_to_string(path).unwrap_or_default();
         let acknowledged = self.roles.home.path().join("acknowledged");
@@ -93,14 +103,14 @@ impl Cluster {
     }
 
     /// Begins a move that stays before its last round until [`Self::let_task_end`].
-    async fn begin_held_move(&self) -> Process {
+    pub(super) async fn begin_held_move(&self) -> Process {
         self.roles.home.write("hold", "");
         let command = self.begin("volume move db --to 127.0.0.2");
         self.until_shown("volume ls", "moving to 127.0.0.2, tasks stopped").await;
         command
     }
 
-    fn let_task_end(&self) {
+    pub(super) fn let_task_end(&self) {
         fs::remove_file(self.roles.home.join("hold")).expect("it was written");
     }
 
@@ -124,7 +134,7 @@ impl Cluster {
     }
 
     /// A crash makes the other roles warn.
-    async fn stop_after_crashes(mut self) {
+    pub(super) async fn stop_after_crashes(mut self) {
         self.marathon.process.terminated().await;
         for mut agent in self.roles.agents.drain(..) {
             let ended = agent.process.left().await;
@@ -134,7 +144,7 @@ impl Cluster {
     }
 }
 
-async fn kill(process: &mut Process) {
+pub(super) async fn kill(process: &mut Process) {
     process.signal(Signal::KILL);
     process.ended().await;
 }
@@ -198,10 +208,11 @@ async fn a_task_that_writes_all_the_time_loses_no_line_and_no_old_copy_returns()
 
     // Even without the masters' record of the first copy, a new volume doesn't get it.
     check(&cluster.run("app remove writer").await, 0, &[]);
-    check(&cluster.run("volume remove db").await, 0, &[]);
+    check(&cluster.run("volume remove db --purge").await, 0, &[]);
     let kept = until("one kept copy", async || {
         let all = master.get("/objects/volume-deletions").await;
-        if list(&all).len() == 1 { Ok(all[0].clone()) } else { Err(all) }
+        let is_kept = list(&all).len() == 1 && all[0]["spec"]["after"].is_string();
+        if is_kept { Ok(all[0].clone()) } else { Err(all) }
     })
     .await;
     assert!(text(&kept["spec"]["after"]) > text(&kept["created"]), "{kept}");

@@ -60,7 +60,10 @@ async fn a_volume_follows_its_app_within_its_zone_and_leaves_a_dead_agent_only_o
 
     deployed(&marathon.api, &marathon.api.delete("/v2/groups?force=true").await).await;
     released(site.master(), "db").await;
-    site.meros("volume rm db", 0, "this deletes the data in db").await;
+    site.meros("volume rm db", 0, "volume reinstate").await;
+    site.meros("volume reinstate db", 0, "is reinstated").await;
+    assert_eq!(site.read("storage/db/data/starts"), "xxxx");
+    site.meros("volume rm db --purge", 0, "this deletes the data in db").await;
     all_deleted(site.master()).await;
     site.did("db", "unpublish unstage detach:1 delete").await;
     marathon.stop().await;

@@ -31,7 +31,7 @@ async fn calls_are_repeated_after_timeouts_and_one_that_hangs_delays_only_its_ta
     }
     run(&mut scheduler, "other", task("touch data/file", &disk("db")), "TASK_FINISHED").await;
     released(site.master(), "db").await;
-    site.meros("volume rm db", 0, "").await;
+    site.meros("volume rm db --purge", 0, "").await;
     all_deleted(site.master()).await;
     assert_eq!(site.calls("db"), LIFE.map(|it| it.1).join(" "));
     assert!(LIFE.iter().all(|it| site.read(&format!("lose-{}", it.0)).is_empty()));
@@ -79,7 +79,7 @@ async fn an_agent_that_is_killed_during_any_call_leaves_nothing_behind() {
         }
         scheduler.status_of(if step < 4 { "TASK_KILLED" } else { "TASK_FINISHED" }).await;
     }
-    site.meros("volume rm DeleteVolume", 0, "").await;
+    site.meros("volume rm DeleteVolume --purge", 0, "").await;
     for (name, effect) in LIFE {
         site.did(name, effect).await;
     }
@@ -100,7 +100,7 @@ async fn an_agent_that_is_killed_during_any_call_leaves_nothing_behind() {
 
     for (name, _) in &LIFE[..7] {
         released(site.master(), name).await;
-        site.meros(&format!("volume rm {name}"), 0, "").await;
+        site.meros(&format!("volume rm {name} --purge"), 0, "").await;
         site.did(name, "delete").await;
     }
     all_deleted(site.master()).await;

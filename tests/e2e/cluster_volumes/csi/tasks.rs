@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::json;
 
 use super::{PYTHON, Site, disk};
-use crate::cluster_volumes::{all_deleted, mount, released, task};
+use crate::cluster_volumes::{empty_trash, mount, released, task};
 use crate::secret_tasks::{files_in, has_mounts, prints, reference, run, store};
 
 #[tokio::test]
@@ -36,7 +36,8 @@ async fn secrets_reach_only_the_driver_and_faults_fail_the_task_with_their_cause
     }
     site.meros("secret rm right", 1, "needs the secret right").await;
     site.meros("volume rm db v1 v2 v3 v4 v5 v6", 0, "").await;
-    all_deleted(master).await;
+    site.meros("secret rm right", 1, "--purge").await;
+    empty_trash(master).await;
     site.did("db", "delete").await;
     site.meros("secret rm right", 0, "").await;
 
