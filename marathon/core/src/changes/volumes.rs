@@ -13,13 +13,15 @@ impl Marathon {
     /// Refuses a definition whose instances could never start with their volumes, before the old ones are stopped.
     /// Undoing a deployment is always possible: its instances would wait.
     pub(super) fn validate_volumes(&self, draft: &Draft) -> Result<(), ChangeError> {
+        // A preview may be of a change that follows the other writer's removal, as in `compose up --prune`.
+        let root = (!draft.dry_run).then_some(&draft.root);
         let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
         for new in put.filter(|spec| spec.has_named_volumes() && draft.undoes.is_none()) {
             let old = self.root.apps.get(&new.id).map(AsRef::as_ref);
             let left_behind = old.and_then(|old| self.volume_left_behind(old, new));
             let faults = [
                 ("/role", left_behind.map(|why| format!("can't be changed yet: {why}"))),
-                ("/instances", self.second_writer(&draft.root, old, new)),
+                ("/instances", self.second_writer(root, old, new)),
                 ("/", old.and_then(|old| self.other_volume_in_update(old, new))),
                 ("/constraints", old.and_then(|old| self.excluded_home(old, new))),
             ];

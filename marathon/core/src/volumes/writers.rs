@@ -125,10 +125,11 @@ impl Marathon {
         }
     }
 
-    /// Why `new`, which follows `old` in `root`, asks for a writer that could never start. What runs already may stay.
+    /// Why `new`, which follows `old`, asks for a writer that could never start. What runs already may stay.
+    /// Without a `root`, other apps don't count.
     pub(crate) fn second_writer(
         &self,
-        root: &Root,
+        root: Option<&Root>,
         old: Option<&RunSpec>,
         new: &RunSpec,
     ) -> Option<String> {
@@ -139,7 +140,7 @@ impl Marathon {
             let conflict = match new.instances_max() {
                 wanted if wanted <= had => None,
                 1 => {
-                    let others = root.apps.values().filter(|other| {
+                    let others = root?.apps.values().filter(|other| {
                         other.id != new.id
                             && other.instances > 0
                             && other.has_named_volumes()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use meros_marathon_core::apps::{KillSelection, Ordered, RunSpec, UpgradeStrategy};
-use meros_marathon_core::input::RootChange;
+use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::instances::{Goal, InstanceId};
 use meros_marathon_core::output::{ChangeDone, ChangeError};
 use meros_objects::kinds::cluster_version::VersionOfCluster;
@@ -79,7 +79,7 @@ fn an_update_stops_a_database_first_unless_its_volume_is_shared_by_hand() {
         put_volume(&mut world, DATA, status.clone());
         let spec = RunSpec { upgrade: START_FIRST, ..with_volumes("/db", 1, &["data"]) };
         world.deploy(std::slice::from_ref(&spec));
-        world.put(changed(spec, 1)).unwrap();
+        world.put(changed(spec, 2)).unwrap();
         assert_eq!(most_tasks(&mut world), most, "{status}");
         assert_eq!(world.revisions("/db"), "2", "{status}");
     }
@@ -98,6 +98,8 @@ fn a_second_writer_is_refused_and_one_from_before_the_limit_runs_until_it_ends()
     {
         assert!(refusal(refused).contains("single-writer, and /db writes to it"));
     }
+    let preview = PutApp { spec: with_volumes("/b", 1, &["data"]).into(), expect: Expect::Any };
+    world.change(RootChange::PreviewApps(vec![preview]), false).expect("/db may be removed first");
     let mut reader = with_volumes("/reader", 1, &["data"]);
     reader.container.as_mut().unwrap().volumes[0].read_only = true;
     world.deploy(&[reader]);
@@ -172,7 +174,9 @@ fn nothing_is_remembered_until_the_upgrade_is_finalized() {
 
 #[test]
 fn neither_a_new_role_nor_a_new_namespace_leaves_a_volume_behind() {
-    let mut world = cluster(ClusterVersion::LATEST);
+    let mut world = World::with(1, 2, |config| config.role = "shop".into());
+    world.master.role = "shop";
+    world.objects.put(VersionOfCluster::object(ClusterVersion::LATEST));
     put_volume(&mut world, ("default", "data-0"), json!({"id": "numbered"}));
     put_volume(&mut world, DATA, json!({"id": "plain"}));
     let ordered =
