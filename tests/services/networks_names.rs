@@ -15,7 +15,7 @@ use crate::containers::prints;
 use crate::image::{Image, Layer};
 use crate::lan::{HUB, Lan, Plan};
 use crate::leftovers::processes_of;
-use crate::marathon::{deployed, running};
+use crate::marathon::{deployed, running, tasks};
 use crate::members::{self, Container, app, find, gets, member, put, run};
 use crate::wait::until;
 
@@ -149,10 +149,9 @@ async fn a_member_finds_what_it_may_reach_on_every_port_and_nothing_else() {
 
 #[tokio::test]
 async fn a_services_address_outlasts_its_tasks_the_agent_and_a_flush() {
-    let Some(mut lan) = members::start(Plan { agents: 2, ..Plan::default() }, &NETWORKS).await
-    else {
-        return;
-    };
+    // Only a task with a grace period gets this delay.
+    let plan = Plan { agents: 2, agent_flags: "--kill-delay 10mins", ..Plan::default() };
+    let Some(mut lan) = members::start(plan, &NETWORKS).await else { return };
     let [near, far] = &lan.hosts.clone()[..] else { unreachable!() };
     let web = run(&lan, &app("/web", near, &["front"])).await;
     let first = run(&lan, &app("/api", far, &["front"])).await;
@@ -169,6 +168,21 @@ async fn a_services_address_outlasts_its_tasks_the_agent_and_a_flush() {
     })
     .await;
     works().await;
+
+    // A service without ports goes on answering while other hosts withdraw it.
+    let mut abrupt = app("/db", far, &["front"]);
+    abrupt["taskKillGracePeriodSeconds"] = json!(1);
+    abrupt["cmd"] = json!(format!("trap exit TERM; ({}) & wait", members::SERVE));
+    let old = run(&lan, &abrupt).await;
+    gets(&web.network, (service_address(&web, "db.").await, 80).into(), "/db").await;
+    marathon.post("/v2/apps/db/restart", &json!({})).await.expect(200);
+    until("the kill of the old task", async || {
+        let all = tasks(marathon, "/db").await;
+        all.iter().any(|it| it["state"] == "TASK_KILLING").then_some(()).ok_or_else(|| json!(all))
+    })
+    .await;
+    web.reaches(&old, 80).await;
+
     near.shell("nft flush ruleset");
     works().await;
 

@@ -6,13 +6,14 @@ use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Found, FromMaster};
 use meros_agent_core::task::TaskKey;
 use meros_agent_core::{Effect, Input};
-use meros_proto::ids::ContainerId;
+use meros_proto::ids::{ContainerId, TaskId};
 use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::v1::TaskState::{TaskError, TaskKilling};
 use meros_proto::v1::framework_info::capability::Type::TaskKillingState;
 
 use crate::bench::{BOOT, Bench, SECOND, framework, resources, task};
+use crate::executor::default;
 
 fn server() -> v1::TaskInfo {
     v1::TaskInfo {
@@ -222,4 +223,24 @@ fn only_a_container_that_outlives_sigkill_is_a_destroy_error() {
         bench.pass_in_touch(60 * SECOND);
         assert_eq!(bench.view().counters.destroy_errors, errors);
     }
+}
+
+#[test]
+fn all_tasks_of_a_group_wait_for_the_requests_of_one() {
+    let mut bench = Bench::registered();
+    let server = bench.run_in(default(), &["server", "sidecar"], true, false);
+    let sidecar = TaskKey { task: TaskId::parse("sidecar").unwrap(), ..server.clone() };
+    bench.hear(FromMaster::UpdateFramework(framework(&[TaskKillingState])));
+    let outer = bench.launched_executor();
+    bench.start(&outer);
+    for container in bench.all_launched() {
+        bench.start(&container);
+    }
+    let tasks = vec![(server.clone(), 60 * SECOND)];
+    bench.hear(FromMaster::RoutedTasks { tasks, is_complete: true });
+    bench.kill(&sidecar, None);
+    bench.kill(&server, None);
+    assert_eq!(signals(&mut bench), []);
+    bench.hear(empty_list(true));
+    assert_eq!(signals(&mut bench), [(0, 3), (0, 3)]);
 }
