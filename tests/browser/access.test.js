@@ -107,7 +107,16 @@ test("readers sign in to change something, and pages follow the leaders", async 
   const page = await second.newPage({ httpCredentials: { username: "ops", password: "pw" } });
   await page.goto(`${first.url}/ui/masters`);
   await sees(page, /^Live$/);
+  const changes = await fetch(`${first.url}/ui/changes`, { signal: AbortSignal.timeout(60_000) });
   const standby = await second.start("master", "--join", token, ...flags);
+  // A page pauses between updates, and so may see the promotion by luck. An event has to follow it.
+  const events = changes.body?.pipeThrough(new TextDecoderStream()).getReader();
+  for (let isSeen = false; !isSeen; ) {
+    const { value } = (await events?.read()) ?? {};
+    assert.ok(value, "the stream has ended");
+    isSeen = value.includes("data:") && (await (await fetch(`${first.url}/masters`)).text()).includes("standby");
+  }
+  await events?.cancel();
   await sees(page, "standby");
   assert.equal(await page.locator("button").count(), 0);
   await follow(page, "Sign in");
