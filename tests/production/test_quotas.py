@@ -6,7 +6,10 @@ Each filler stops by itself, and fills only the host's own disk and cgroups.
 from __future__ import annotations
 
 import json
+import os
 import re
+import time
+import unittest
 from types import SimpleNamespace
 
 from cluster import IMAGES, MEROS, SETUP, Json, join_tokens, wait_for, wait_until_ready
@@ -27,38 +30,43 @@ def fill_disk(folder: str, steps: int, mib: int) -> str:
     return repeat(steps, f"fallocate -l {mib << 20} {folder}/$MESOS_TASK_ID-$n")
 
 
-def fill_memory(steps: int) -> str:
-    """In each step, another process blocks with 8 MiB."""
-    return repeat(steps, "dd if=/dev/zero bs=8M count=1 | sleep 600 &")
+def hold_memory(mib: int) -> str:
+    return f"dd if=/dev/zero bs={mib}M count=1 | sleep 600 &"
 
 
 class Quotas(Hosts):
     def test_one_team_fills_its_disk_memory_and_process_table_and_the_others_redis_loses_no_write(self) -> None:
         with self.logs_on_failure():
-            self.set_up_teams()
-            redis = tasks(self.one, REDIS)
+            self.set_up_teams([self.two])
+            self.deploy(database(REDIS, REDIS_PORT), self.two)
+            redis = wait_for("Redis", lambda: tasks(self.one, REDIS), PATIENCE)
             writer = RedisWriter(SimpleNamespace(agents=[self.two]), REDIS_PORT, rate=10)
             self.addCleanup(writer.stop)
             writer.wait_until_served("Redis", seconds=0.5)
-            first = len(writer.attempts)
+            began = time.monotonic()
 
-            self.exceed_limits()
             self.fill_the_host()
 
             writer.stop()
-            # A busy machine can make a client give up, but only a full disk makes Redis refuse.
-            self.assertEqual([it for it in writer.attempts[first:] if it.failure and "Timeout" not in it.failure], [])
+            # A busy machine can make a client give up. A Redis that refuses, or has ended, fails otherwise.
+            self.assertEqual([it for it in writer.failures(began) if "Timeout" not in it.failure], [])
             self.assertGreater(writer.check_acknowledged(), 20)
             self.assertEqual(tasks(self.one, REDIS), redis)
             self.assert_causes_are_named()
 
-    def set_up_teams(self) -> None:
+    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    def test_limits_hold_for_tasks_and_volumes_and_quotas_across_hosts(self) -> None:
+        with self.logs_on_failure():
+            self.set_up_teams([self.two, self.three])
+            self.exceed_limits()
+
+    def set_up_teams(self, agents: list[Host]) -> None:
         one = self.one
         self.two.limit(MEMORY_BYTES, PROCESSES)
         one.start(SETUP, f"{MEROS} init --foreground --no-agent --no-gateway --no-networks --master-flag usage-interval=500ms")
         token = join_tokens(wait_until_ready(one))[0]
         flags = "--no-networks --agent-flag userns-remap=200000 --agent-flag container-disk-watch-interval=1secs"
-        for host in (self.two, self.three):
+        for host in agents:
             host.start(SETUP, f"{MEROS} join {token} --foreground {IMAGES} {flags}")
         self.tokens = {}
         teams = {"shop": f"--ports {REDIS_PORT}", "blog": "", "wiki": "--quota 'disk:100m;mem:256m'"}
@@ -67,11 +75,9 @@ class Quotas(Hosts):
             self.tokens[team] = meros(one, f"token create ci -n {team} --policy deployer").strip()
         self.assertIn("are enforced", self.member("shop", "quota enforce"))
         self.assertRaisesRegex(AssertionError, "Not authorized", self.member, "blog", "quota enforce off")
-        for host in (self.two, self.three):
+        for host in agents:
             wait_until_ready(host)
             eventually(host, "ls /var/lib/meros/agent/enforces-quotas-v1")
-        self.deploy(database(REDIS, REDIS_PORT), self.two)
-        wait_for("Redis", lambda: tasks(one, REDIS), PATIENCE)
 
     def exceed_limits(self) -> None:
         self.member("blog", "volume create small --size 30m -n blog")
@@ -79,16 +85,17 @@ class Quotas(Hosts):
         self.start("/blog/volume", fill_disk("/data", 20, 4), self.two, volume="small", backoffSeconds=1)
         # Neither host alone is above the quota.
         self.start("/wiki/files", fill_disk("/tmp", 1, 70), self.three)
-        self.start("/wiki/cache", fill_memory(19), self.three, volume="cache", **UNLIMITED)
+        self.start("/wiki/cache", f"{hold_memory(152)} wait", self.three, volume="cache", **UNLIMITED)
         self.wait_for_failure("/blog/layer", r"Task blog_layer\S+ was evicted: it used \d+ MiB of disk, .* its limit is 10 MiB")
         self.wait_for_failure("/blog/volume", "must not grow.* the volume small grew to .* its limit is 30 MiB")
         self.assertRegex(eventually(self.one, f"{MEROS} volume ls | grep '^small .*/30'"), r" [3-8]\d\.\d/30")
         eventually(self.one, f"{MEROS} top wiki_files | grep -E ' 70[.][0-9]$'")
         self.member("blog", "app remove /blog/volume")
-        self.assertIn("blog_volume", self.member("blog", "job run --name blog.clean --image busybox -v small:/data -- sh -c 'rm -v /data/*'"))
+        clean_up = "job run --name blog.clean --image busybox -v small:/data -- sh -c 'rm -v /data/*'"
+        self.assertIn("blog_volume", self.member("blog", clean_up))
 
         self.start("/wiki/grows", fill_disk("/tmp", 15, 4), self.two)
-        self.start("/wiki/bursts", fill_memory(16), self.two, **UNLIMITED)
+        self.start("/wiki/bursts", f"{hold_memory(128)} wait", self.two, **UNLIMITED)
         survivors = [tasks(self.one, app) for app in ("/wiki/files", "/wiki/cache")]
         self.wait_for_failure("/wiki/grows", "the namespace wiki used .* of disk, and its quota is 100 MiB")
         self.wait_for_failure("/wiki/bursts", "the namespace wiki uses .* of memory, and its quota is 256 MiB")
@@ -96,7 +103,8 @@ class Quotas(Hosts):
         self.assertTrue(all(survivors))
 
     def fill_the_host(self) -> None:
-        self.start("/blog/memory", fill_memory(80), self.two, **UNLIMITED)
+        # Each filler takes most at once, but not the reserve. Then it is slow enough for a busy machine.
+        self.start("/blog/memory", hold_memory(400) + repeat(60, hold_memory(3)), self.two, **UNLIMITED)
         self.wait_for_failure("/blog/memory", "evicted: the host had only .* of memory left")
 
         self.start("/blog/processes", repeat(6, "for m in $(seq 25); do sleep 600 & done"), self.two, instances=3, mem=64)
@@ -107,12 +115,11 @@ class Quotas(Hosts):
         self.assertLess(int(scores[0]), int(scores[1]))
         self.member("blog", "app remove /blog/processes")
 
-        # The first step of each takes most of the disk, but leaves more than its reserve.
-        files = "cd /tmp; seq 50000 | xargs touch; " + repeat(40, "seq ${n}00001 ${n}00400 | xargs touch")
+        files = "cd /tmp; seq 56000 | xargs touch; " + repeat(60, "seq ${n}00001 ${n}00150 | xargs touch")
         self.start("/blog/files", files, self.two, mem=128)
         self.wait_for_failure("/blog/files", "evicted: its file system grew by .* files while the host's disk had only")
-        most = "fallocate -l $(($(df -k /data | awk 'END { print $4 }') * 1024 - 150000000)) /data/most; "
-        self.start("/blog/disk", most + fill_disk("/data", 50, 3), self.two, volume="big", backoffSeconds=1)
+        most = "fallocate -l $(($(df -k /data | awk 'END { print $4 }') * 1024 - 120000000)) /data/most; "
+        self.start("/blog/disk", most + fill_disk("/data", 56, 2), self.two, volume="big", backoffSeconds=1)
         self.wait_for_failure("/blog/disk", "must not grow.* the volume big grew by .* while the host's disk had only")
         self.assertRegex(eventually(self.one, f"{MEROS} volume ls | grep -E '^big .* [0-9]{{3}}[.]'"), "blog")
 

@@ -2,6 +2,7 @@
 
 mod demand;
 mod history;
+mod quotas;
 mod rights;
 mod samples;
 

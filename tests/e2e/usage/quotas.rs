@@ -1,0 +1,109 @@
+//! Limits on the disk in both runtimes. tests/production has quotas across hosts, and hosts that run short.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::start;
+use crate::app_waiting::check;
+use crate::cluster::{AWAY, Roles};
+use crate::http::{list, text};
+use crate::marathon::{deploy, ids, sleeper, tasks};
+use crate::wait::until;
+
+/// An app that writes 3 MiB to each of these files. The image has the `VOLUME` /data.
+fn writer(id: &str, kind: &str, files: &str) -> Value {
+    let mut app = sleeper(id, 1);
+    app["cmd"] = json!(format!(
+        "for file in {files}; do head -c 3145728 /dev/zero >> $file; done; exec sleep 600"
+    ));
+    app["container"] = json!({"type": kind, "docker": {"image": "redis"}});
+    (app["backoffSeconds"], app["taskKillGracePeriodSeconds"]) = (json!(600), json!(0));
+    app
+}
+
+#[tokio::test]
+async fn a_cluster_warns_until_enforcement_is_turned_on_and_then_evicts() {
+    let (Ok(socket), Ok(images)) =
+        (std::env::var("MEROS_TEST_DOCKER"), std::env::var("MEROS_TEST_IMAGES"))
+    else {
+        return eprintln!("skipped: needs MEROS_TEST_DOCKER and MEROS_TEST_IMAGES");
+    };
+    let load: [&str; 4] =
+        [&format!("--host=unix://{socket}"), "load", "-i", &format!("{images}/redis.tar")];
+    assert!(Command::new("docker").args(load).output().expect("a client").status.success());
+    let flags = format!(
+        "--containerizers mesos,docker --docker-socket {socket} --docker-remove-delay 0secs \
+         --docker-registry {images} --container-disk-watch-interval 200ms --anonymous-exec"
+    );
+    let (roles, marathon) = start(&Vec::from_iter(flags.split(' '))).await;
+    let run = async |line: &str| roles.run(&marathon.address(), line).ended().await;
+    let fails = async |app: &str, part: &str| {
+        until(part, async || {
+            let shown = marathon.api.get(&format!("/v2/apps/{app}")).await;
+            let failure = &shown["app"]["lastTaskFailure"]["message"];
+            if failure.as_str().is_some_and(|it| it.contains(part)) { Ok(()) } else { Err(shown) }
+        })
+        .await;
+    };
+
+    // Only the layer and the image's volume together are above the limit.
+    for (id, kind) in [("/built-in", "MESOS"), ("/daemon", "DOCKER")] {
+        let mut app = writer(id, kind, "/tmp/a /data/a");
+        app["disk"] = json!(5);
+        deploy(&marathon.api, &app).await;
+    }
+    let without_disk = ids(&deploy(&marathon.api, &writer("/free", "DOCKER", "/a /b /c")).await);
+    until("both warnings", async || {
+        let all = roles.master.api.get("/usage/quotas").await;
+        let warnings = list(&all["problems"]).iter().filter(|it| it["state"] == "over limit");
+        let names = Vec::from_iter(warnings.map(|it| text(&it["name"]).to_owned()));
+        if names == ["/built-in", "/daemon"] { Ok(()) } else { Err(all) }
+    })
+    .await;
+    check(&run("why daemon").await, 0, &["1 of 1 instances are up", "`meros quota enforce on`"]);
+
+    check(&run("quota enforce on").await, 0, &["are enforced"]);
+    for app in ["built-in", "daemon"] {
+        fails(app, "was evicted: it used 7 MiB of disk").await;
+    }
+
+    check(&run("volume create small --size 4m").await, 0, &[]);
+    let mut app = writer("/grows", "DOCKER", "/v/a");
+    let volume = json!({"name": "small", "provider": "meros"});
+    app["container"]["volumes"] =
+        json!([{"containerPath": "/v", "mode": "RW", "external": volume}]);
+    app["backoffSeconds"] = json!(1);
+    deploy(&marathon.api, &app).await;
+    until("the volume's size", async || match run("volume ls").await {
+        ended if ended.stdout.contains("3.0/4") => Ok(()),
+        ended => Err(format!("{ended:?}")),
+    })
+    .await;
+    check(&run("exec grows cat /proc/1/oom_score_adj").await, 0, &["600"]);
+    // The eviction may end this command.
+    run("exec grows cp /v/a /v/b").await;
+    fails("grows", "must not grow, and the last such task was evicted: the volume small").await;
+    check(&run("volume resize small 99m").await, 0, &[]);
+    until("its next start", async || match run("exec grows ls /v/b").await {
+        ended if ended.code == Some(0) => Ok(()),
+        ended => Err(format!("{ended:?}")),
+    })
+    .await;
+
+    assert_eq!(ids(&tasks(&marathon.api, "free").await), without_disk);
+    marathon.stop().await;
+    roles.stop_allowing(AWAY).await;
+}
+
+#[tokio::test]
+async fn enforcement_waits_for_a_finalized_upgrade() {
+    let home = crate::home::Home::new();
+    let line = ["--work-dir", &home.join("master"), "--registry-version", "5", "--enforce-quotas"];
+    let master = crate::cluster::Role::start(&home, "master", &line).await;
+    let roles = Roles { agents: Vec::new(), master, home };
+    let run = async |line: &str| roles.run("127.0.0.1:0", line).ended().await;
+    check(&run("quota enforce on").await, 1, &["meros upgrade --finalize"]);
+    check(&run("quota enforce").await, 0, &["only warns"]);
+    roles.stop().await;
+}
