@@ -9,13 +9,17 @@ import json
 import os
 import shutil
 import subprocess
+import threading
+import unittest
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
-from cluster import MEROS, SETUP, join_tokens, kill, wait_for, wait_until_ready
+from cluster import MEROS, SETUP, join_tokens, wait_for, wait_until_ready
 from hosts import Host, shell
-from test_setup import Hosts, eventually, meros, tasks
+from test_setup import OLD, Hosts, eventually, meros, tasks
 
 IMAGES = os.environ["MEROS_TEST_IMAGES"]
+OPTIONS = f"--foreground --agent-flag docker-registry={IMAGES}"
 SECRET = "TOPSECRET"
 CURL = "curl --noproxy '*' --silent --fail --max-time 20"
 CLOSE_WAIT = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait"
@@ -54,22 +58,24 @@ class Traffic(Hosts):
             self.set_up_cluster()
             self.assertNotIn(SECRET, self.capture(self.deploy_and_request))
             self.assert_private_ports_are_closed()
-            self.assert_gateway_keeps_its_port()
+            self.assert_gateway_keeps_its_ports()
             self.assertEqual(self.two.run(f"cat {CLOSE_WAIT}"), "3600\n")
-            self.assertNotIn(SECRET, self.capture(self.request_without_master))
+            self.one.run(f"kill -STOP {self.one.children(SETUP)['master']}")
+            self.assertNotIn(SECRET, self.capture(self.request))
 
-    def set_up_cluster(self) -> None:
+    def set_up_cluster(self, agents: object = MEROS, init: str = "") -> str:
+        """Returns the token for agents, which run the program `agents`."""
         if shutil.which("dockerd"):
             self.three.start("daemon", "dockerd --data-root /var/lib/meros/.host/docker")
             eventually(self.three, f"docker load --input {IMAGES}/busybox.tar")
-        options = f"--foreground --agent-flag docker-registry={IMAGES}"
-        self.one.start(SETUP, f"{MEROS} init {options}")
+        self.one.start(SETUP, f"{MEROS} init {OPTIONS} {init}")
         token, _ = join_tokens(wait_until_ready(self.one))
         for host in (self.two, self.three):
-            host.start(SETUP, f"{MEROS} join {token} {options}")
+            host.start(SETUP, f"{agents} join {token} {OPTIONS}")
         for host in (self.two, self.three):
             wait_until_ready(host)
         meros(self.one, "namespace create tenant --allow cached-images")
+        return token
 
     def capture(self, act: Callable[[], None]) -> str:
         """The packets between hosts. A last request in clear shows that the capture works and is complete."""
@@ -92,10 +98,11 @@ class Traffic(Hosts):
 
     def deploy_and_request(self) -> None:
         two, three, private = self.two, self.three, {"MEROS_PRIVATE": "true"}
+        self.deploy(member("/public", two, {"MEROS_PUBLISH": "8088", "MEROS_PUBLISH_LOCAL": "80"}))
+        eventually(self.one, f"{CURL} http://127.0.0.1/{SECRET}")
         self.deploy(
             member("/two", two, {**private, "VIP_0": "/two:80"}, routes=[{"domains": ["two.test"]}]),
             member("/three", three, {**private, "VIP_0": "/three:80"}, routes=[{"domains": ["three.test"]}]),
-            member("/public", two, {"MEROS_PUBLISH": "8088", "MEROS_PUBLISH_LOCAL": "8089"}),
             app("/tenant/two", two, role="tenant"),
             app("/tenant/three", three, role="tenant"),
         )
@@ -103,17 +110,14 @@ class Traffic(Hosts):
         for url in ("three", "three.marathon.l4lb.thisdcos.directory"):
             eventually(self.one, f"{MEROS} exec /two -- wget -qO- http://{url}/{SECRET}")
 
-    def request(self) -> None:
+    def request(self, loopback: bool = True) -> None:
+        """An agent itself serves the ports on loopback, so they close while it restarts."""
         for domain in ("two.test", "three.test"):
             self.assertIn(SECRET, shell(f"{CURL} -H 'Host: {domain}' http://{self.one.address}/{SECRET}"))
         for host in (self.one, self.three):
             self.assertIn(SECRET, shell(f"{CURL} http://{host.address}:8088/{SECRET}"))
-            self.assertIn(SECRET, host.run(f"{CURL} http://127.0.0.1:8089/{SECRET}"))
-
-    def request_without_master(self) -> None:
-        self.one.run(f"kill -STOP $(cat /run/{SETUP}.pid)")
-        kill(self.one, "master")
-        self.request()
+            if loopback:
+                self.assertIn(SECRET, host.run(f"{CURL} http://127.0.0.1/{SECRET}"))
 
     def host_port(self, name: str) -> str:
         task = json.loads(meros(self.one, f"app show {name} --json"))["tasks"][0]
@@ -128,18 +132,52 @@ class Traffic(Hosts):
         for client, expected in (("/tenant/two", public), ("/tenant/three", public), ("/public", private + public)):
             self.assertCountEqual(meros(self.one, f"exec {client} -- sh -c '{script}'").split(), expected, client)
 
-    def assert_gateway_keeps_its_port(self) -> None:
-        one, site = self.one, f"{CURL} -H 'Host: two.test' http://{self.one.address}/{SECRET}"
+    def assert_gateway_keeps_its_ports(self) -> None:
+        """An app had port 80 on loopback before the gateway, and now one asks for port 443."""
+        self.assertIn(SECRET, self.one.run(f"{CURL} http://127.0.0.1/{SECRET}"))
         with self.assertRaisesRegex(AssertionError, "can't publish port 443: gateways serve three.test, two.test on it"):
             self.deploy(member("/tool", self.two, {"MEROS_PUBLISH": "443"}))
-        self.deploy(member("/tool", self.two, {"MEROS_PUBLISH_LOCAL": "80"}))
-        self.assertEqual(len(tasks(one, "/tool")), 1)
-        eventually(self.three, f"{CURL} http://127.0.0.1/{SECRET}")
-        self.assertIn(SECRET, shell(site))
+        self.deploy(member("/tool", self.two, {"MEROS_PUBLISH_LOCAL": "443"}))
+        eventually(self.three, f"{CURL} http://127.0.0.1:443/{SECRET}")
+        shell(f"exec 3<>/dev/tcp/{self.one.address}/443")
+        (gateway,) = json.loads(meros(self.one, "gateway ls --json"))
+        self.assertEqual((gateway["state"], gateway["problems"]), ("active", []))
 
-        # While the gateway is down, the agent takes the port on 127.0.0.1.
-        one.run(f"kill -STOP $(cat /run/{SETUP}.pid)")
-        kill(one, "gateway")
-        eventually(one, f"{CURL} http://127.0.0.1/{SECRET}")
-        one.run(f"kill -CONT $(cat /run/{SETUP}.pid)")
-        eventually(one, site)
+    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    def test_an_upgrade_turns_the_tunnel_on_without_a_failed_request_or_a_restart(self) -> None:
+        """The agents begin with MEROS_OLD, and the last keeps it until the upgrade is finalized."""
+        with self.logs_on_failure():
+            token = self.set_up_cluster(agents=OLD, init="--master-flag registry-version=5")
+            self.deploy_and_request()
+            running = [tasks(self.one, name) for name in ("/two", "/three", "/public")]
+            is_done = threading.Event()
+
+            def visit() -> None:
+                while not is_done.wait(0.1):
+                    self.request(loopback=False)
+
+            def upgrade(host: Host) -> None:
+                host.stop(SETUP)
+                host.start(SETUP, f"{MEROS} join {token} {OPTIONS}")
+                wait_until_ready(host, times=2)
+
+            def relays_to(host: Host) -> None:
+                eventually(self.one, f"nft list set ip meros_network relayed_ports | grep -F {host.address}")
+
+            with ThreadPoolExecutor() as threads:
+                visitor = threads.submit(visit)
+                try:
+                    upgrade(self.two)
+                    self.assertIn(SECRET, self.capture(self.request))
+                    meros(self.one, "init --master-flag registry-version=")
+                    eventually(self.one, f"{MEROS} upgrade --finalize --force")
+                    relays_to(self.two)
+                    self.request()
+                    upgrade(self.three)
+                    relays_to(self.three)
+                    self.assert_private_ports_are_closed()
+                finally:
+                    is_done.set()
+                visitor.result()
+            self.assertNotIn(SECRET, self.capture(self.request))
+            self.assertEqual([tasks(self.one, name) for name in ("/two", "/three", "/public")], running)

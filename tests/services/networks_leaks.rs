@@ -9,6 +9,8 @@ use crate::members::{self, WARNINGS, app, put, run};
 use crate::networks::published;
 use crate::wait::until;
 
+const RELAYED: &str = "nft table ip meros_network set relayed_ports";
+
 #[tokio::test]
 async fn what_is_removed_leaves_nothing_on_hosts_with_wireguard() {
     remove_everything(true).await;
@@ -37,7 +39,10 @@ async fn remove_everything(is_encrypted: bool) {
     for (own, host) in hosts.iter().enumerate() {
         let balancer = "nft table ip meros_services_5051";
         let is_complete = |it: &Inventory| {
-            it.has("nft table ip meros_network", "goto draw_1_from_0")
+            let other = hosts[1 - own].address.to_string();
+            // With WireGuard, the first members' host ports make the hosts peers.
+            (!is_encrypted || it.has(RELAYED, &other) && it.has("route", &format!("{other} via")))
+                && it.has("nft table ip meros_network", "goto draw_1_from_0")
                 && it.has("nft table ip meros_forwarding", "")
                 && it.has(balancer, &first[1 - own].0)
                 && it.has(&format!("{balancer} map containers"), &first[own].1.to_string())
@@ -56,13 +61,17 @@ async fn remove_everything(is_encrypted: bool) {
     let db = run(&lan, &published(app("/db", near, &["back"]))).await;
     api.reaches(&db, 81).await;
     let (during, own, remote) = (Inventory::of(near), db.network.address, api.network.address);
-    let peer = if is_encrypted { "peer" } else { "destination" };
+    let of_tunnel = match is_encrypted {
+        true => (RELAYED, format!("{} . tcp . {}", far.address, api.host_ports[0])),
+        false => ("destination", String::new()),
+    };
+    assert_eq!(during.has("peer", &far.address.to_string()), is_encrypted);
     for (kind, text) in [
         ("device", format!("{:08x}", own.to_bits())),
         ("route", format!("{own} ")),
         ("neighbour", format!("{own} ")),
         ("nft", remote.to_string()),
-        (peer, String::new()),
+        of_tunnel,
     ] {
         assert!(during.has(kind, &text) && !before[0].has(kind, &text), "{kind}: {during:#?}");
     }
@@ -80,6 +89,12 @@ async fn remove_everything(is_encrypted: bool) {
     lan.agents.remove(1).role.stop_allowing(&[AWAY, &WARNINGS].concat()).await;
     assert_no_network(far);
     before[0].until_nothing_is_added(near).await;
+    until("the end of the last peer", async || {
+        let (left, address) = (Inventory::of(near), far.address.to_string());
+        let kinds = ["peer", "route", "nft table ip meros_network"];
+        kinds.into_iter().find(|kind| left.has(kind, &address)).map_or(Ok(()), Err)
+    })
+    .await;
     members::stop(lan, &[]).await;
 }
 
