@@ -74,7 +74,7 @@ class Traffic(Hosts):
             host.start(SETUP, f"{agents} join {token} {OPTIONS}")
         for host in (self.two, self.three):
             wait_until_ready(host)
-        meros(self.one, "namespace create tenant --allow cached-images")
+        meros(self.one, "namespace create tenant --allow cached-images --ports 443")
         return token
 
     def capture(self, act: Callable[[], None]) -> str:
@@ -135,8 +135,12 @@ class Traffic(Hosts):
     def assert_gateway_keeps_its_ports(self) -> None:
         """An app had port 80 on loopback before the gateway, and now one asks for port 443."""
         self.assertIn(SECRET, self.one.run(f"{CURL} http://127.0.0.1/{SECRET}"))
-        with self.assertRaisesRegex(AssertionError, "can't publish port 443: gateways serve three.test, two.test on it"):
-            self.deploy(member("/tool", self.two, {"MEROS_PUBLISH": "443"}))
+        for name, role, domains in (
+            ("/tool", {}, "three.test, two.test"),
+            ("/tenant/tool", {"role": "tenant"}, "the domains of other namespaces"),
+        ):
+            with self.assertRaisesRegex(AssertionError, f"can't publish port 443: gateways serve {domains} on it"):
+                self.deploy(member(name, self.two, {"MEROS_PUBLISH": "443"}, **role))
         self.deploy(member("/tool", self.two, {"MEROS_PUBLISH_LOCAL": "443"}))
         eventually(self.three, f"{CURL} http://127.0.0.1:443/{SECRET}")
         shell(f"exec 3<>/dev/tcp/{self.one.address}/443")
