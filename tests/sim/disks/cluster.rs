@@ -13,7 +13,23 @@ use super::user::{Breach, DAY, Data, User};
 
 pub(super) const HOSTS: usize = 3;
 
+/// A safeguard that a test leaves out, to show that the user notices.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// Agents report nothing when they join.
+    NoReports,
+    /// Besides, they delete all that the masters take for the remains of a move.
+    DeletesRemains,
+    /// New volumes don't wait for the agents' reports.
+    NoSurvey,
+    /// Reports don't say that a task has a copy.
+    HidesTasks,
+    /// The day in the trash begins with the order.
+    DayFromOrder,
+}
+
 pub(super) struct Cluster {
+    fault: Option<Fault>,
     pub(super) chance: StdRng,
     pub(super) ledger: Ledger,
     /// Backups of the masters. A member that lags has such a state too.
@@ -57,8 +73,9 @@ pub(super) fn host_of(agent: &Home) -> usize {
 }
 
 impl Cluster {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, fault: Option<Fault>) -> Self {
         Self {
+            fault,
             chance: StdRng::seed_from_u64(seed),
             ledger: Ledger::default(),
             backups: vec![Ledger::default()],
@@ -84,6 +101,10 @@ impl Cluster {
             78..80 => self.ledger.now = self.ledger.now + DAY / 2,
             80.. => self.operate(host),
             _ => {}
+        }
+        if self.fault == Some(Fault::DayFromOrder) {
+            let now = self.ledger.now;
+            self.ledger.trash.values_mut().for_each(|entry| entry.start_clock(now));
         }
         self.write()
     }
@@ -121,7 +142,8 @@ impl Cluster {
     }
 
     pub(super) fn join(&mut self, host: usize) {
-        if !self.hosts[host].folders.is_empty() {
+        let reports = !matches!(self.fault, Some(Fault::NoReports | Fault::DeletesRemains));
+        if reports && !self.hosts[host].folders.is_empty() {
             self.report(host);
         }
         self.hosts[host].is_joined = true;
@@ -131,7 +153,7 @@ impl Cluster {
     fn report(&mut self, host: usize) {
         let (new_id, Host { folders, task, .. }) = (self.new_id(), &self.hosts[host]);
         let describe = |(id, folder): (&String, &Folder)| DiskCopy {
-            is_mounted: task.as_ref() == Some(id),
+            is_mounted: task.as_ref() == Some(id) && self.fault != Some(Fault::HidesTasks),
             ..folder.copy.clone()
         };
         let (copies, before) = (Vec::from_iter(folders.iter().map(describe)), self.ledger.clone());
@@ -165,7 +187,7 @@ impl Cluster {
     fn start_task(&mut self, host: usize) -> Result<(), Breach> {
         let is_new = self.status().is_none_or(|status| status.generation == 0);
         // The survey.
-        let has_to_wait = is_new && !self.absent.is_empty();
+        let has_to_wait = is_new && !self.absent.is_empty() && self.fault != Some(Fault::NoSurvey);
         if has_to_wait || !self.hosts[host].is_joined || self.hosts[host].task.is_some() {
             return Ok(());
         }
@@ -233,7 +255,10 @@ impl Cluster {
                 self.events.push(format!("retired: {id} on {host}"));
             }
             entry.start_clock(now);
-        } else if entry.is_unfinished() && folder.is_some_and(|it| !it.copy.is_disposable(true)) {
+        } else if entry.is_unfinished()
+            && self.fault != Some(Fault::DeletesRemains)
+            && folder.is_some_and(|it| !it.copy.is_disposable(true))
+        {
             self.events.push(format!("withheld: {id} on {host}"));
             self.report(host);
         } else {
