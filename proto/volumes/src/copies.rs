@@ -77,9 +77,13 @@ pub struct Conflict {
 impl DiskCopy {
     /// Whether this copy has all that `other` has, and replaced it.
     pub fn supersedes(&self, other: &Self) -> bool {
-        let line = self.history.ancestors.iter().chain([&self.id]);
-        let successor = line.skip_while(|id| **id != other.id).nth(1);
+        let successor = self.line().skip_while(|id| **id != other.id).nth(1);
         successor.is_some() && successor == other.sealed_for.as_ref()
+    }
+
+    /// The ids of its ancestors, and its own.
+    pub(crate) fn line(&self) -> impl Iterator<Item = &String> {
+        self.history.ancestors.iter().chain([&self.id])
     }
 
     /// Whether it is unused, and comes from a move. A restore's copy has no history before its first claim.

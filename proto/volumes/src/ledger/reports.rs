@@ -192,11 +192,14 @@ impl Named {
     fn winner<'a>(&self, copies: &'a [Found], is_after_loss: bool) -> Option<&'a Found> {
         let status = &self.status;
         let mut live = Vec::from_iter(copies.iter().filter(|found| !found.copy.is_retired));
-        // What a move has written and no task has had, its source has too.
-        let counts = |found: &&Found| !found.copy.is_moved_copy() || status.names(found);
-        if live.iter().any(counts) {
-            live.retain(counts);
-        }
+        // What a move has written and no task has had, its source and that one's successors have too.
+        let is_spare = |found: &Found| found.copy.is_moved_copy() && !status.names(found);
+        let others = Vec::from_iter(live.iter().copied().filter(|found| !is_spare(found)));
+        live.retain(|found| {
+            let source = found.copy.history.ancestors.last();
+            let mut lines = others.iter().flat_map(|other| other.copy.line());
+            !is_spare(found) || lines.all(|id| Some(id) != source)
+        });
         let is_superseded = |old: &Found| live.iter().any(|new| new.copy.supersedes(&old.copy));
         let mut latest = live.iter().copied().filter(|found| !is_superseded(found));
         let (Some(winner), None) = (latest.next(), latest.next()) else { return None };

@@ -80,6 +80,7 @@ fn a_copy_wins_only_if_it_descends_from_the_other_and_that_is_unchanged() {
         ("2:xyz, 1:", "blocked []"),
         ("2:ab unused, 1:a", "a@1 [b]"),
         ("2:x unused, 1:a", "blocked []"),
+        ("2:xy unused, 1:a", "blocked []"),
         ("2:x retired", "a@1 [x]"),
     ] {
         assert_eq!(outcome(&mut ledger(), reports, true), expected, "{reports}");
