@@ -56,7 +56,11 @@ async fn data_gets_to_another_agent_whole_or_not_at_all() {
         let owners = [".", "file"].map(stat).map(|it| (it.uid(), it.gid(), it.mode() & 0o7777));
         assert_eq!(owners, [(7, 8, 0o2750); 2]);
     }
-    assert_eq!(fs::read_dir(data.with_file_name("")).expect("it exists").count(), 2, "no leftover");
+    assert_eq!(
+        fs::read_dir(data.with_file_name("")).expect("it exists").count(),
+        3,
+        "only the data, its record and its history"
+    );
     released(master, "copy").await;
     assert_eq!(status(master, "copy").await["agent"]["hostname"], "127.0.0.1");
     source.stop().await;
