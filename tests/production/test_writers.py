@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -43,12 +44,16 @@ class Writers(Hosts):
         self.assertIn(text, output)
         return output
 
-    def shows(self, command: str, text: str) -> str:
-        def output() -> str | None:
-            found = self.one.run(f"{MEROS} {command} 2>&1 || :")
-            return found if text in found else None
+    def shows(self, command: str, text: str) -> None:
+        outputs = []
 
-        return wait_for(f"{text!r} in {command}", output)
+        def has_text() -> bool:
+            outputs.append(self.one.run(f"{MEROS} {command} 2>&1 || :"))
+            return text in outputs[-1]
+
+        with contextlib.suppress(AssertionError):
+            wait_for(command, has_text)
+        self.assertIn(text, outputs[-1])
 
     def test_a_database_gets_no_second_writer(self) -> None:
         with self.logs_on_failure():
@@ -56,6 +61,8 @@ class Writers(Hosts):
             meros(self.one, "namespace create shop")
             self.token = meros(self.one, "token create ann -n shop --policy deployer").strip()
             self.rename_a_service()
+            self.member(f"app run --name shop/cache {QUICK} redis")
+            self.assertIn("/shop/cache loses the files in a VOLUME", self.member("app update shop/cache --env A=1 --detach 2>&1"))
             self.start_two_at_once_on_an_empty_volume()
 
     def rename_a_service(self) -> None:
@@ -82,7 +89,9 @@ class Writers(Hosts):
 
     def start_two_at_once_on_an_empty_volume(self) -> None:
         self.member(f"app run --name shop/twins --replicas 2 -v twins:/data --detach {QUICK} busybox sh -c '{FAKE_DATABASE}'")
-        self.shows("status", "it waits for the volume twins: it holds a database (PostgreSQL), and /shop/twins writes to it")
+        cause = "it holds a database (PostgreSQL), and /shop/twins writes to it"
+        self.shows("status", cause)
+        self.shows("why shop/twins", f"it waits for the volume twins: {cause}")
         self.assertEqual(self.member("exec shop/twins cat /data/log").split(), ["started"])
         self.member("volume update twins --mode shared")
         wait_for("the second instance", lambda: len(tasks(self.one, "shop/twins")) == 2)
@@ -97,6 +106,7 @@ class Writers(Hosts):
         with self.logs_on_failure():
             self.start(with_docker=True)
             self.keep_one_writer_through_an_agents_restart()
+            self.wait_for_a_removed_volume()
             self.adopt_an_app_and_a_job()
 
     def keep_one_writer_through_an_agents_restart(self) -> None:
@@ -109,6 +119,12 @@ class Writers(Hosts):
         self.fails(job, "single-writer, and /holder writes to it")
         meros(one, "app suspend holder")
         meros(one, job)
+
+    def wait_for_a_removed_volume(self) -> None:
+        meros(self.one, "volume remove solo --force --yes")
+        meros(self.one, "app scale holder=1 --detach")
+        self.shows("status", "its volume solo no longer exists")
+        self.assertEqual(tasks(self.one, "holder"), {})
 
     def adopt_an_app_and_a_job(self) -> None:
         one = self.one
@@ -133,7 +149,7 @@ class Writers(Hosts):
         meros(one, "app suspend shop/db")
         one.run(f"echo hush | {MEROS} secret create word - --namespace shop")
         copy, accept = re.search(r"the volume data: stop its tasks, run `(.*)`, and then run `(.*)`", refusal).groups()
-        one.run(f"meros() {{ {MEROS} \"$@\"; }}; {copy} && {accept}")
+        one.run(f'meros() {{ {MEROS} "$@"; }}; {copy} && {accept}')
         self.assertIn("started", meros(one, "job run shop.report"))
         meros(one, adopt)
         meros(one, "app scale shop/db=1 --monitor 0s")
