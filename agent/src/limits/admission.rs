@@ -61,8 +61,9 @@ impl Limits {
                 processes::container_max(table),
             );
         }
-        let has_volumes =
-            !spec.volumes.is_empty() || consumers::writes_volumes(spec.info.as_deref());
+        let has_volumes = !spec.volumes.is_empty()
+            || spec.mounts.iter().any(|it| !it.read_only)
+            || consumers::writes_volumes(spec.info.as_deref());
         set_score(spec, if has_volumes { SCORE_WITH_VOLUMES } else { SCORE });
         Ok(())
     }
