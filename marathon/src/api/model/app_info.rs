@@ -23,7 +23,7 @@ pub(crate) struct AppInfoView<'a> {
     app: AppView<'a>,
     #[serde(flatten)]
     counts: Option<CountsView>,
-    /// Only for an app whose instances may end. Those aren't among `tasks`.
+    /// Those aren't among `tasks`. Left out if there are none, because Marathon's clients fail on unknown fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     tasks_completed: Option<usize>,
     /// The same for those that have failed.
@@ -49,11 +49,16 @@ impl<'a> AppInfoView<'a> {
         let instances = || view.instances_of(&spec.id).map(AsRef::as_ref);
         let failure = embed.last_task_failure.then(|| view.failures.get(&spec.id)).flatten();
         let may_end = (embed.counts || embed.tasks) && spec.may_end();
+        let count_ended = |has_ended: fn(&Instance) -> bool| {
+            may_end
+                .then(|| instances().filter(|it| has_ended(it)).count())
+                .filter(|count| *count > 0)
+        };
         Self {
             app: AppView::new(spec).without_implied_limits(spec),
             counts: embed.counts.then(|| CountsView::new(Counts::of(instances()))),
-            tasks_completed: may_end.then(|| instances().filter(|it| it.is_complete()).count()),
-            tasks_given_up: may_end.then(|| instances().filter(|it| it.has_given_up()).count()),
+            tasks_completed: count_ended(Instance::is_complete),
+            tasks_given_up: count_ended(Instance::has_given_up),
             deployments: embed.deployments.then(|| {
                 view.deployments_of(&spec.id)
                     .map(|deployment| Identified::new(&deployment.plan.id))
