@@ -21,6 +21,14 @@ pub(crate) struct OpenRequests {
     waiting: BTreeMap<TaskKey, Mono>,
 }
 
+/// What a stop does about a task's open requests.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Requests {
+    Await,
+    /// The task must not go on using its volume.
+    Ignore,
+}
+
 impl OpenRequests {
     pub(crate) fn forget(&mut self, key: &TaskKey) {
         self.routed.remove(key);
@@ -36,10 +44,14 @@ impl Agent {
         key: &TaskKey,
         why: Why,
         most: Signals,
+        requests: Requests,
         out: &mut Out,
     ) {
         let fixed = self.longest_in_group(key, Self::kill_delay).min(most.delay);
-        let limit = self.longest_in_group(key, Self::request_limit).min(most.delay);
+        let limit = match requests {
+            Requests::Await => self.longest_in_group(key, Self::request_limit).min(most.delay),
+            Requests::Ignore => Duration::ZERO,
+        };
         if limit > fixed {
             self.open_requests.waiting.entry(key.clone()).or_insert(now.mono + fixed);
         }

@@ -15,7 +15,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::checks::{Command, Watches};
-use crate::clients::OpenRequests;
+use crate::clients::{OpenRequests, Requests};
 use crate::drain::Draining;
 use crate::effect::{Effect, Level};
 use crate::executors::Executors;
@@ -275,7 +275,8 @@ impl Core for Agent {
                 self.over_disk(now, &container, used_bytes, out);
             }
             Input::OverLimit(container, eviction) => self.over_limit(now, container, eviction, out),
-            Input::Evict(containers) => self.evict(now, &containers, out),
+            Input::Evict(containers) => self.evict(now, &containers, Requests::Ignore, out),
+            Input::EvictForMove(containers) => self.evict(now, &containers, Requests::Await, out),
             Input::Stop => self.stop(now, out),
             Input::StopForHost => self.leave(now, Leaving::with_host(), out),
             Input::CleanUp => self.leave(now, Leaving::cleaning_up(), out),

@@ -11,6 +11,7 @@ use meros_proto::time::{Now, Timestamp};
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 
+use crate::clients::Requests;
 use crate::dispatch::{Agent, Out, info};
 use crate::kill::Signals;
 use crate::status::Status;
@@ -49,11 +50,17 @@ impl Agent {
             return;
         }
         info(out, format!("draining; ending {} tasks", live.len()));
-        self.end_as_drained(now, live, max_grace, for_good, out);
+        self.end_as_drained(now, live, max_grace, for_good, Requests::Await, out);
     }
 
     /// Ends the tasks in these containers, each with its own grace, and an executor that has none left.
-    pub(crate) fn evict(&mut self, now: Now, containers: &[ContainerId], out: &mut Out) {
+    pub(crate) fn evict(
+        &mut self,
+        now: Now,
+        containers: &[ContainerId],
+        requests: Requests,
+        out: &mut Out,
+    ) {
         for container in containers {
             let is_inside = |task: &Task| {
                 task.container == *container || task.container.parent().as_ref() == Some(container)
@@ -65,7 +72,7 @@ impl Agent {
             if let Some(key) = idle.map(|(key, _)| key.clone()) {
                 self.shut_down_executor(now, &key, Reason::ExecutorTerminated, out);
             }
-            self.end_as_drained(now, live, None, false, out);
+            self.end_as_drained(now, live, None, false, requests, out);
         }
     }
 
@@ -75,6 +82,7 @@ impl Agent {
         tasks: Vec<TaskKey>,
         max_grace: Option<Duration>,
         for_good: bool,
+        requests: Requests,
         out: &mut Out,
     ) {
         for key in tasks {
@@ -84,7 +92,7 @@ impl Agent {
             let grace = max_grace.map_or(own, |max| own.min(max));
             if task.has_container() {
                 let delay = max_grace.unwrap_or(Duration::MAX) - grace;
-                self.stop_after_clients(now, &key, why, Signals { delay, grace }, out);
+                self.stop_after_clients(now, &key, why, Signals { delay, grace }, requests, out);
             } else {
                 self.kill_in_executor(now, &key, why, Some(grace), out);
             }

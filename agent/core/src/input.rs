@@ -111,8 +111,10 @@ pub enum Input {
     },
     /// An outermost container uses more than it may, or than the host can spare.
     OverLimit(ContainerId, crate::limits::Eviction),
-    /// The tasks of these containers are to end as in a drain, since a volume of theirs moves, or has lost its claim.
+    /// The tasks of these containers are to end as in a drain, since a volume of theirs has lost its claim or its mount.
     Evict(Vec<ContainerId>),
+    /// The same for a volume that moves. Nothing is at risk, so open requests may end first.
+    EvictForMove(Vec<ContainerId>),
     /// A request for the state.
     View {
         /// Who.

@@ -15,6 +15,7 @@ use meros_proto::time::{Mono, Now};
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 
+use crate::clients::Requests;
 use crate::dispatch::{Agent, Out, info, warn};
 use crate::effect::Effect;
 use crate::executors::ExecutorKey;
@@ -47,7 +48,8 @@ impl Agent {
                 let is_urgent = grace == Some(Duration::ZERO);
                 let delay = if is_urgent { Duration::ZERO } else { Duration::MAX };
                 let grace = grace.unwrap_or(task.spec.kill_grace);
-                self.stop_after_clients(now, key, Why::Killed, Signals { delay, grace }, out);
+                let most = Signals { delay, grace };
+                self.stop_after_clients(now, key, Why::Killed, most, Requests::Await, out);
             }
             // Its end was heard: the kill crossed it.
             None if self.completed.iter().any(|task| task.spec.key == *key) => {}

@@ -80,7 +80,7 @@ impl Volumes {
             for name in self.leader.stopped() {
                 let containers = lock(&self.uses).containers_of(&name).cloned().collect();
                 // It fails when the agent stops.
-                let _ = core.send(Input::Evict(containers)).await;
+                let _ = core.send(Input::EvictForMove(containers)).await;
             }
             if duties.changed().await.is_err() {
                 return;

@@ -244,3 +244,17 @@ fn all_tasks_of_a_group_wait_for_the_requests_of_one() {
     bench.hear(empty_list(true));
     assert_eq!(signals(&mut bench), [(0, 3), (0, 3)]);
 }
+
+#[test]
+fn a_volume_that_moves_waits_for_requests_and_one_without_a_claim_does_not() {
+    for (is_move, delay) in [(true, 8), (false, 1)] {
+        let (mut bench, _, container) = routed(server());
+        let containers = vec![container];
+        bench.tell(if is_move {
+            Input::EvictForMove(containers)
+        } else {
+            Input::Evict(containers)
+        });
+        assert_eq!(signals(&mut bench), [(delay, 3)]);
+    }
+}
