@@ -20,7 +20,7 @@ struct Project {
 impl Project {
     /// `docker` is a daemon's address.
     async fn start(home: Home, docker: &str) -> Self {
-        let line = "dev --agents 1 --master-port 0 --marathon-port 0 --batch-port 0";
+        let line = "dev --no-networks --agents 1 --master-port 0 --marathon-port 0 --batch-port 0";
         let mut process = Process::start_with(
             &home,
             &Vec::from_iter(line.split(' ')),
