@@ -246,6 +246,7 @@ class Manual(unittest.TestCase):
         meros("volume", "create", "shop")
         api("moveVolume", {"step": "begin", "agent": agent, "keepSeconds": 0}, refused=409)
         api("moveVolume", {"step": "cancel", "id": "a"})
+        api("orderVolumeCopy", {"step": "purge", "id": "a"}, refused=409)
         # No task is in a network.
         api("explainConnection", query="from=/a&to=/b&port=80", refused=404)
         api("runBackup", query="name=missing", refused=404)
@@ -258,6 +259,7 @@ class Manual(unittest.TestCase):
         # It is the only master, and has no certificate authority.
         for name, status in (("removeMaster", 409), ("promoteMaster", 409), ("transferLeadership", 0)):
             api(name, {"master": api("listMasters")["masters"][0]["id"]}, refused=status)
+        api("finalizeUpgrade", {})
         api("getTokens", {}, refused=409)
         api("renewAuthority", refused=409)
         # Only --access cluster has sessions.
