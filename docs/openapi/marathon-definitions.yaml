@@ -421,8 +421,8 @@ AppStatus:
       tasksRunning: {type: integer}
       tasksHealthy: {type: integer}
       tasksUnhealthy: {type: integer}
-      tasksCompleted: {type: integer, description: Instances that have exited with 0. Left out if there are none.}
-      tasksGivenUp: {type: integer, description: Instances that stay ended after a failure. Left out if there are none.}
+      tasksCompleted: {type: integer, description: Instances that have exited with 0. Only for an app with a restart policy; for a Compose service only if there are any.}
+      tasksGivenUp: {type: integer, description: Instances that stay ended after a failure. Only for an app with a restart policy; for a Compose service only if there are any.}
       progress: {$ref: '#/Progress'}
       deployments: {type: array, items: {type: object, properties: {id: {type: string}}}}
       tasks: {type: array, items: {$ref: '#/Task'}}

@@ -5,6 +5,7 @@ use meros_marathon_core::instances::Instance;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_marathon_core::view::{Progress, TaskFailure, View};
+use meros_proto::labels::COMPOSE_SERVICE;
 use meros_proto::time::Timestamp;
 use serde::Serialize;
 
@@ -23,7 +24,7 @@ pub(crate) struct AppInfoView<'a> {
     app: AppView<'a>,
     #[serde(flatten)]
     counts: Option<CountsView>,
-    /// Those aren't among `tasks`. Left out if there are none, because Marathon's clients fail on unknown fields.
+    /// Only for an app whose instances may end. Those aren't among `tasks`.
     #[serde(skip_serializing_if = "Option::is_none")]
     tasks_completed: Option<usize>,
     /// The same for those that have failed.
@@ -49,10 +50,12 @@ impl<'a> AppInfoView<'a> {
         let instances = || view.instances_of(&spec.id).map(AsRef::as_ref);
         let failure = embed.last_task_failure.then(|| view.failures.get(&spec.id)).flatten();
         let may_end = (embed.counts || embed.tasks) && spec.may_end();
+        // Marathon's clients fail on unknown fields, and a service has a restart policy without asking for one.
+        let shows_zero = !spec.labels.contains_key(COMPOSE_SERVICE);
         let count_ended = |has_ended: fn(&Instance) -> bool| {
             may_end
                 .then(|| instances().filter(|it| has_ended(it)).count())
-                .filter(|count| *count > 0)
+                .filter(|count| *count > 0 || shows_zero)
         };
         Self {
             app: AppView::new(spec).without_implied_limits(spec),
