@@ -8,7 +8,7 @@
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClusterVersion(pub u32);
 
-/// Something that stores what an earlier release can't read, or would misread.
+/// Something that an earlier release can't read, would misread, or can't take part in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Gate {
@@ -22,8 +22,8 @@ pub enum Gate {
     RememberedVolumes,
     /// Backups are verified on a schedule.
     BackupVerification,
-    /// The store's rows and the masters' backups have checksums.
-    StoreChecksums,
+    /// Hosts relay connections to members' host ports through the tunnel.
+    RelayedHostPorts,
     /// Quotas limit use, not only requests.
     QuotaEnforcement,
 }
@@ -68,7 +68,7 @@ impl Gate {
         Self::VolumeModes,
         Self::RememberedVolumes,
         Self::BackupVerification,
-        Self::StoreChecksums,
+        Self::RelayedHostPorts,
         Self::QuotaEnforcement,
     ];
 
@@ -85,7 +85,7 @@ impl Gate {
             Self::VolumeModes => "modes of volumes",
             Self::RememberedVolumes => "protection against starts on another volume",
             Self::BackupVerification => "scheduled verification of backups",
-            Self::StoreChecksums => "checksums in the store and its backups",
+            Self::RelayedHostPorts => "encryption from gateways and published ports to members",
             Self::QuotaEnforcement => "enforcement of quotas on use",
         }
     }

@@ -10,7 +10,7 @@ use meros_objects::kinds::network_host::NetworkHost;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::network_rule::NetworkRule;
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Spec, Table};
-use meros_proto::cluster_version::ClusterVersion;
+use meros_proto::cluster_version::Gate;
 use meros_proto::networks as wire;
 
 /// `table` includes the event. `None`: events were missed. Returns whether subnets may have become free.
@@ -72,7 +72,7 @@ fn set_pools(leader: &mut Leader, table: &Table) {
 }
 
 fn allow_relays(leader: &mut Leader, table: &Table) {
-    leader.allow_relays(table.cluster_version() > ClusterVersion::LAST_AUTOMATIC);
+    leader.allow_relays(table.cluster_version().allows(Gate::RelayedHostPorts));
 }
 
 fn set_host(leader: &mut Leader, table: &Table, id: &str) {
