@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::PathBuf;
 
-use meros_proto::cluster_version::ClusterVersion;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -31,7 +30,6 @@ pub struct Masters {
     known: watch::Sender<Vec<String>>,
     /// What a master has said since this process started.
     members: watch::Sender<Vec<String>>,
-    cluster_version: watch::Sender<ClusterVersion>,
     losses: watch::Sender<String>,
     registration: watch::Sender<Option<Registration>>,
 }
@@ -102,18 +100,6 @@ impl Masters {
 
     pub(super) fn set_registration(&self, registration: Option<Registration>) {
         self.registration.send_replace(registration);
-    }
-
-    /// The cluster's version, now and from now on. It opens no gate until a master has named it.
-    pub fn cluster_version(&self) -> watch::Receiver<ClusterVersion> {
-        self.cluster_version.subscribe()
-    }
-
-    /// Takes the version from a master's message, where the default means that it is unchanged.
-    pub(super) fn say_cluster_version(&self, version: ClusterVersion) {
-        if version != ClusterVersion::default() {
-            self.cluster_version.send_if_modified(|old| std::mem::replace(old, version) != version);
-        }
     }
 
     /// The master that was lost.

@@ -6,7 +6,6 @@ use std::time::Duration;
 use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
 use meros_agent_core::input::FromMaster;
-use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::link::agent_link_client::AgentLinkClient;
 use meros_proto::link::{self, from_agent, from_master};
 use meros_proto::{succession, versions};
@@ -225,7 +224,6 @@ impl Session {
                     Ok(Some(link::FromMaster { message: Some(from_master::Message::Masters(all)) })) => {
                         masters.say(all.addresses);
                         masters.say_authority(all.authority);
-                        masters.say_cluster_version(ClusterVersion(all.cluster_version));
                     }
                     Ok(Some(link::FromMaster { message: Some(from_master::Message::Fetch(request)) })) => {
                         if let Some(fetch_ahead) = &self.fetch_ahead {

@@ -84,9 +84,9 @@ impl AgentLink for AgentLinkService {
             ended: CancellationToken::new(),
             routed_tasks: Arc::clone(&routed_tasks),
         };
-        let found = self.api.masters.read_state(|registry| (registry.trust(), registry.version()));
-        let (trust, version) = found.map_err(|error| Status::unavailable(error.to_string()))?;
-        let cluster_updates = cluster_updates(self.api.masters.membership(), trust, version);
+        let trust = self.api.masters.read_state(|registry| registry.trust());
+        let trust = trust.map_err(|error| Status::unavailable(error.to_string()))?;
+        let cluster_updates = cluster_updates(self.api.masters.membership(), trust);
         let beside_core =
             stream::select(cluster_updates, ReceiverStream::new(values).map(|it| *it));
         let beside_core = stream::select(beside_core, routed_tasks.messages());
@@ -97,18 +97,15 @@ impl AgentLink for AgentLinkService {
     }
 }
 
-/// Current and future information about all masters: their addresses, their certificate
-/// authority and the cluster's version.
+/// Current and future information about all masters: their addresses and their certificate
+/// authority.
 fn cluster_updates(
     membership: watch::Receiver<Membership>,
     trust: watch::Receiver<Option<Arc<Trust>>>,
-    version: watch::Receiver<Option<u32>>,
 ) -> impl Stream<Item = FromMaster> + Send + 'static {
     let trust = WatchStream::new(trust).filter_map(ready);
     let authority = trust.map(|trust| outgoing::authority(&trust));
-    let version = WatchStream::new(version).filter_map(ready).map(outgoing::cluster_version);
-    let addresses = WatchStream::new(membership).map(outgoing::masters);
-    stream::select(stream::select(addresses, authority), version)
+    stream::select(WatchStream::new(membership).map(outgoing::masters), authority)
 }
 
 /// The stream to the agent: Hello, then its queued messages and those that the core doesn't know of,

@@ -41,12 +41,6 @@ pub(crate) fn authority(trust: &Trust) -> link::FromMaster {
     link::FromMaster { message: Some(from_master::Message::Masters(masters)) }
 }
 
-/// The cluster's version.
-pub(crate) fn cluster_version(cluster_version: u32) -> link::FromMaster {
-    let masters = link::Masters { cluster_version, ..link::Masters::default() };
-    link::FromMaster { message: Some(from_master::Message::Masters(masters)) }
-}
-
 fn content(message: AgentMessage, grants: Option<&LinkGrants>) -> from_master::Message {
     use from_master::Message;
     match message {
