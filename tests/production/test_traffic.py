@@ -149,7 +149,7 @@ class Traffic(Hosts):
 
     @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
     def test_an_upgrade_turns_the_tunnel_on_without_a_failed_request_or_a_restart(self) -> None:
-        """The agents begin with MEROS_OLD, and the last keeps it until the upgrade is finalized."""
+        # The agents begin with MEROS_OLD, and the last keeps it until the upgrade is finalized.
         with self.logs_on_failure():
             token = self.set_up_cluster(agents=OLD, init="--master-flag registry-version=5")
             self.deploy_and_request()
