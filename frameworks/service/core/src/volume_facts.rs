@@ -15,6 +15,8 @@ use crate::Mirror;
 
 /// The most that one remembered volume takes in a row, besides its name: a number, the id, and punctuation.
 const ENTRY_BYTES: u64 = 64;
+/// Frameworks don't see the trash, so they can't tell whether it has a volume.
+const TRASH_HINT: &str = "if the trash has that, `meros volume reinstate` brings it back";
 
 /// The identity of each volume with data that a definition names, by the volume's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,8 +185,8 @@ impl<H: Ord + Clone> VolumeFacts<H> {
                 "its volume {name} is in the namespace {from}, not in {namespace}: while no task writes to it, \
                  copy it with `meros volume export {name} - --namespace {from} | meros volume import {name} - --namespace {namespace}`"
             ),
-            Some(_) => format!("the volume {name} is not the one that it had"),
-            None => format!("its volume {name} no longer exists"),
+            Some(_) => format!("the volume {name} is not the one that it had; {TRASH_HINT}"),
+            None => format!("its volume {name} no longer exists; {TRASH_HINT}"),
         };
         let other = if found.is_some() { "the present one" } else { "a copy, or an empty one" };
         Some(format!(

@@ -74,6 +74,7 @@ fn a_run_waits_while_the_name_leads_to_another_volume_until_a_user_accepts_that(
     world.pass(1);
     let run = world.start("a");
     assert!(world.why(run).starts_with("its volume data no longer exists"), "{}", world.why(run));
+    assert!(world.why(run).contains("meros volume reinstate"), "{}", world.why(run));
     world.change_object(put(json!({"id": "second", "generation": 1})));
     world.pass(1);
     assert!(world.why(run).ends_with("--replaces first`") && world.launched.is_empty());
