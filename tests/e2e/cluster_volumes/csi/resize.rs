@@ -9,7 +9,7 @@ async fn a_volume_grows_with_and_without_a_task_and_never_shrinks() {
     let Some(mut site) = Site::start(&["a"], &[]).await else { return };
     site.add_agent(1, &[]).await;
     site.meros("volume create plain --label team=shop", 0, "").await;
-    site.meros("volume resize plain 1g", 0, "noted with 1024 MiB; that is no limit").await;
+    site.meros("volume resize plain 1g", 0, "noted with 1024 MiB; its storage is unchanged").await;
     let plain = site.master().get("/objects/volumes/plain").await;
     assert!(plain["spec"]["size"] == 1024 && plain["labels"]["team"] == "shop", "{plain}");
 

@@ -45,7 +45,7 @@ pub(super) async fn run(Flags { name, size, timeout, place }: Flags) -> Result<(
 fn outcome(title: &str, status: &Status, size: u64) -> Option<Result<String, Failure>> {
     let Some(state) = &status.csi else {
         return Some(Ok(format!(
-            "{title} is noted with {size} MiB; that is no limit, and its storage is unchanged"
+            "{title} is noted with {size} MiB; its storage is unchanged, and a directory is limited to that where quotas are enforced"
         )));
     };
     let Some(volume) = &state.volume else {
