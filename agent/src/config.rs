@@ -198,6 +198,9 @@ pub(crate) struct LaunchSettings {
     pub(crate) networks: Option<Arc<DaemonNetworks>>,
 }
 
+/// The host's user that owns the sandboxes of confined tasks.
+pub(crate) const CONFINED_USER: &str = "nobody";
+
 impl LaunchSettings {
     /// The user that a command runs as; `None`: the agent's own.
     pub(crate) fn user_of(
@@ -208,7 +211,7 @@ impl LaunchSettings {
     ) -> Option<String> {
         // The user that a confined task names is only one of its image.
         let named = is_confined
-            .then_some("nobody")
+            .then_some(CONFINED_USER)
             .or(command.user.as_deref())
             .or(framework.user.as_deref());
         named.filter(|_| self.switch_user).map(str::to_owned)

@@ -2,11 +2,12 @@
 //!
 //! The core isn't involved, and nothing is recorded: a framework repeats its request until it has an answer.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use meros_namespaces::of_confined_fetch;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1::container_info::Type;
@@ -15,6 +16,7 @@ use meros_proto::{link, v1};
 use meros_secrets::places::{self, Place};
 use tokio_util::sync::CancellationToken;
 
+use crate::config::CONFINED_USER;
 use crate::containerizer::{Containerizer, LaunchSpec};
 use crate::fetcher::{Fetches, Stage};
 use crate::link::{LinkHandle, Order};
@@ -23,6 +25,8 @@ use crate::work_dir;
 
 /// The requests that are worked on at once. Further ones are answered as unavailable.
 const REQUESTS_MAX: usize = 64;
+/// The share of one namespace, so that its slow registry leaves room for the others.
+const NAMESPACE_REQUESTS_MAX: usize = 16;
 const DURATION_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug)]
@@ -33,8 +37,8 @@ pub(crate) struct FetchAhead {
     built_in: Containerizer,
     others: Runtimes,
     link: LinkHandle,
-    /// The ids of their frameworks, and their own.
-    under_way: Mutex<HashSet<(String, String)>>,
+    /// The namespace that confines each request, by the ids of its framework and of the request.
+    under_way: Mutex<HashMap<(String, String), Option<String>>>,
     done: CancellationToken,
 }
 
@@ -65,28 +69,32 @@ impl FetchAhead {
     /// Doesn't wait. A request that is repeated while it is worked on gets one answer.
     pub(crate) fn start(self: &Arc<Self>, request: link::Fetch) {
         let key = (request.framework_id.clone(), request.request_id.clone());
+        let spec = match self.spec_of(request) {
+            Ok(spec) => spec,
+            Err(why) => return self.answer(key, Err(why), false),
+        };
+        let namespace = of_confined_fetch(&spec.command).map(str::to_owned);
         let mut under_way = self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
-        if under_way.len() >= REQUESTS_MAX && !under_way.contains(&key) {
-            return self.answer(
-                key,
-                Err("the agent is busy with other downloads".to_owned()),
-                true,
-            );
-        }
-        if !under_way.insert(key.clone()) {
+        if under_way.contains_key(&key) {
             return;
         }
+        let of_namespace =
+            under_way.values().filter(|other| other.is_some() && **other == namespace);
+        if under_way.len() >= REQUESTS_MAX || of_namespace.count() >= NAMESPACE_REQUESTS_MAX {
+            let busy = "the agent is busy with other downloads".to_owned();
+            return self.answer(key, Err(busy), true);
+        }
+        under_way.insert(key.clone(), namespace);
         let own = Arc::clone(self);
         tokio::spawn(self.done.clone().run_until_cancelled_owned(async move {
-            let result = tokio::time::timeout(DURATION_MAX, own.fetch(request)).await;
+            let result = tokio::time::timeout(DURATION_MAX, own.fetch(spec)).await;
             own.under_way.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
             let too_long = |_| Err(format!("it took more than {} s", DURATION_MAX.as_secs()));
             own.answer(key, result.unwrap_or_else(too_long), false);
         }));
     }
 
-    async fn fetch(&self, request: link::Fetch) -> Result<(), String> {
-        let spec = self.spec_of(request)?;
+    async fn fetch(&self, spec: LaunchSpec) -> Result<(), String> {
         let (stage, stop) = (Stage::of(&spec), self.done.child_token());
         // Also ends what runs on other threads.
         let _stopping = stop.clone().drop_guard();
@@ -103,11 +111,15 @@ impl FetchAhead {
             let is_docker = info.r#type() == Type::Docker;
             match self.others.get(if is_docker { RuntimeKind::Docker } else { RuntimeKind::Mesos })
             {
+                Some(runtime) if spec.is_confined => {
+                    runtime.pull_confined(info, &spec.sandbox).await?;
+                }
                 Some(runtime) => runtime.pull(info, &spec.sandbox).await?,
                 None => self.built_in.pull(&spec).await?,
             }
         }
-        if has_uris {
+        // A stage counts toward no quota, and belongs to no namespace.
+        if has_uris && !spec.is_confined {
             self.fetches.keep(stage);
         }
         Ok(())
@@ -120,9 +132,12 @@ impl FetchAhead {
         let info = info.map(|it| wire::decode::<v1::ContainerInfo>(Encoding::Protobuf, it));
         let name = uuid::Uuid::new_v4().to_string();
         let container = ContainerId::parse(&name).map_err(|error| error.to_string())?;
+        let is_confined = of_confined_fetch(&command).is_some();
+        let user = if is_confined { CONFINED_USER.to_owned() } else { request.user };
         Ok(LaunchSpec {
             info: info.transpose().map_err(text)?.map(Box::new),
-            user: self.switches_user.then_some(request.user),
+            user: self.switches_user.then_some(user),
+            is_confined,
             ..LaunchSpec::new(container, command, self.directory.join(name).join("files"))
         })
     }

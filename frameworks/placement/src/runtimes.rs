@@ -120,6 +120,11 @@ impl Runtimes {
         })
     }
 
+    /// What the agent can do for confined tasks.
+    pub fn for_namespaces(&self) -> Abilities {
+        self.for_namespaces
+    }
+
     /// As images name it.
     pub fn architecture(&self) -> Option<&str> {
         self.architecture.as_deref()

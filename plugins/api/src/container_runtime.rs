@@ -120,6 +120,16 @@ pub trait ContainerRuntime: fmt::Debug + Send + Sync {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// As [`pull`](Self::pull), for a container whose launch will have [`ContainerLaunch::is_confined`]. By default
+    /// nothing is checked.
+    fn pull_confined<'a>(
+        &'a self,
+        _info: &'a v1::ContainerInfo,
+        _sandbox: &'a Path,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Where it reports the progress of its pulls. By default it doesn't.
     fn pulls(&self) -> Option<&Pulls> {
         None

@@ -3,13 +3,12 @@
 use std::path::Path;
 
 use meros_images::{Credentials, ImageName};
-use meros_plugin_api::container_runtime::ContainerLaunch;
 use meros_proto::v1;
 
 use crate::context::Context;
 use crate::options;
 use crate::pulls::Key;
-use crate::request::{Draft, Pull, Request};
+use crate::request::{Draft, Pull};
 
 /// Has the daemon pull the image of a task that isn't confined. The error is for the user.
 pub(crate) async fn pull(
@@ -26,13 +25,15 @@ pub(crate) async fn pull(
 /// Returns the name under which the daemon has the image of a confined task. The error is for the user.
 pub(crate) async fn get_confined(
     context: &Context,
-    request: &Request,
-    launch: &ContainerLaunch,
+    (image, platform): (&ImageName, &str),
+    policy: Pull,
+    info: &v1::ContainerInfo,
+    sandbox: &Path,
 ) -> Result<String, String> {
-    let (image, platform) = (request.image.clone(), request.platform.clone());
+    let (image, platform) = (image.clone(), platform.to_owned());
     let key = Key { image, platform, credentials: None, is_confined: true };
     // The master forces the pull, unless the namespace may use any image that the host has.
-    if request.pull != Pull::Always {
+    if policy != Pull::Always {
         let own = key.request().map_err(|it| it.to_string())?;
         let last = context.pulls.confined.last_pulled(&own).await;
         let plain = key.platform.is_empty().then(|| key.image.to_string());
@@ -42,10 +43,10 @@ pub(crate) async fn get_confined(
             }
         }
     }
-    if request.pull == Pull::Never {
+    if policy == Pull::Never {
         return Ok(key.image.to_string());
     }
-    pull_with_credentials(context, key, &launch.info, &launch.sandbox).await
+    pull_with_credentials(context, key, info, sandbox).await
 }
 
 /// A task may have a pull secret, or have fetched its credentials into its `sandbox`.
@@ -73,6 +74,7 @@ pub(crate) async fn pull_ahead(
     context: &Context,
     info: &v1::ContainerInfo,
     sandbox: &Path,
+    is_confined: bool,
 ) -> Result<(), String> {
     let docker = info.docker.as_ref().ok_or("The container has no DockerInfo")?;
     let (image, daemon) = (ImageName::parse(docker.image())?, &context.daemon);
@@ -82,6 +84,10 @@ pub(crate) async fn pull_ahead(
     }
     options::apply(&mut draft, &docker.parameters)?;
     let get = async {
+        if is_confined {
+            let wanted = (&image, &*draft.platform);
+            return get_confined(context, wanted, draft.pull, info, sandbox).await.map(drop);
+        }
         if draft.pull != Pull::Always {
             let name = image.to_string();
             match daemon.until_answered(|| daemon.image_layers(&name)).await {

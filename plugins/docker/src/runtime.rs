@@ -229,7 +229,15 @@ impl ContainerRuntime for Runtime {
         info: &'a ContainerInfo,
         sandbox: &'a Path,
     ) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(images::pull_ahead(&self.context, info, sandbox))
+        Box::pin(images::pull_ahead(&self.context, info, sandbox, false))
+    }
+
+    fn pull_confined<'a>(
+        &'a self,
+        info: &'a ContainerInfo,
+        sandbox: &'a Path,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(images::pull_ahead(&self.context, info, sandbox, true))
     }
 
     fn pulls(&self) -> Option<&Pulls> {

@@ -13,6 +13,8 @@ pub const CONFINED_LABEL: &str = "MEROS_CONFINED";
 const PROCESSES_LABEL: &str = "MEROS_CONFINED_PROCESSES";
 /// In an agent's list of runtimes: it obeys [`CONFINED_LABEL`].
 pub const CONFINES: &str = "confines";
+/// In the same list: it obeys the mark of [`Rules::confine_fetch`].
+pub const CONFINES_FETCHES: &str = "confines-fetches";
 /// In the same list: the root of its built-in runtime's containers isn't the host's.
 pub const MAPS_ROOT: &str = "maps-root";
 
@@ -20,6 +22,7 @@ pub const MAPS_ROOT: &str = "maps-root";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Abilities {
     confines: bool,
+    confines_fetches: bool,
     maps_root: bool,
     has_daemon: bool,
 }
@@ -28,7 +31,17 @@ impl Abilities {
     /// Reads an agent's list of runtimes.
     pub fn of(runtimes: &[String]) -> Self {
         let has = |name: &str| runtimes.iter().any(|it| it == name);
-        Self { confines: has(CONFINES), maps_root: has(MAPS_ROOT), has_daemon: has("docker") }
+        Self {
+            confines: has(CONFINES),
+            confines_fetches: has(CONFINES_FETCHES),
+            maps_root: has(MAPS_ROOT),
+            has_daemon: has("docker"),
+        }
+    }
+
+    /// Whether the agent may be asked to fetch ahead for a confined task.
+    pub fn confines_fetches(self) -> bool {
+        self.confines && self.confines_fetches
     }
 
     /// Why the agent gets no confined task, or none that isn't of the type DOCKER.
@@ -52,7 +65,6 @@ impl Rules {
     /// Marks a task that [`Rules::judge`] has passed, and makes its images' registries authorize each launch.
     pub fn confine(&self, task: &mut v1::TaskInfo) {
         self.mark_networks(task);
-        let is_cached = self.spec.has(Privilege::CachedImages);
         let labels = &mut task.labels.get_or_insert_default().labels;
         labels.retain(|it| ![CONFINED_LABEL, PROCESSES_LABEL].contains(&it.key()));
         let processes = self.spec.limit(Limit::Processes).to_string();
@@ -65,7 +77,26 @@ impl Rules {
                 |it: &v1::Label| it.value().trim().parse().is_ok_and(|it| self.spec.owns_port(it));
             labels.labels.retain(|it| it.key() != SERVICE_PORT || is_own(it));
         }
-        let Some(container) = task.container.as_mut().filter(|_| !is_cached) else { return };
+        self.force_pulls(task.container.as_deref_mut());
+    }
+
+    /// Does the same to a request to fetch ahead. That has no labels, so the mark is a variable of its command.
+    pub fn confine_fetch(
+        &self,
+        command: &mut v1::CommandInfo,
+        container: Option<&mut v1::ContainerInfo>,
+    ) {
+        command.environment.get_or_insert_default().variables.push(v1::environment::Variable {
+            name: Some(CONFINED_LABEL.into()),
+            value: Some(self.name.clone()),
+            ..v1::environment::Variable::default()
+        });
+        self.force_pulls(container);
+    }
+
+    fn force_pulls(&self, container: Option<&mut v1::ContainerInfo>) {
+        let is_cached = self.spec.has(Privilege::CachedImages);
+        let Some(container) = container.filter(|_| !is_cached) else { return };
         if let Some(docker) = &mut container.docker {
             docker.force_pull_image = Some(true);
             docker.parameters.retain(|it| it.key() != "pull");
@@ -80,6 +111,12 @@ impl Rules {
 /// Whether a task has [`CONFINED_LABEL`].
 pub fn is_confined(task: &v1::TaskInfo) -> bool {
     task.labels.iter().flat_map(|it| &it.labels).any(|it| it.key() == CONFINED_LABEL)
+}
+
+/// The namespace with which [`Rules::confine_fetch`] has marked a command.
+pub fn of_confined_fetch(command: &v1::CommandInfo) -> Option<&str> {
+    let mut variables = command.environment.iter().flat_map(|it| &it.variables);
+    Some(variables.find(|variable| variable.name() == CONFINED_LABEL)?.value())
 }
 
 /// The most processes that a task with these labels may have, if it is confined.

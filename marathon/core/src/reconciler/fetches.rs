@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_namespaces::Rules;
 use meros_proto::extension::fetched::Outcome;
 use meros_proto::extension::{Fetch, Fetched};
 use meros_proto::ids::AgentId;
@@ -40,8 +41,8 @@ pub(crate) struct Fetches {
 #[derive(Debug)]
 struct OfApp {
     revision: Version,
-    /// One for each container that has something to fetch, without its agent.
-    requests: Vec<Fetch>,
+    /// One for each container that has something to fetch.
+    request_ids: BTreeSet<String>,
     agents: BTreeMap<AgentId, OnAgent>,
     /// How many of them have open requests.
     waiting: usize,
@@ -116,6 +117,7 @@ impl Fetches {
         &mut self,
         now: Mono,
         target: &RunSpec,
+        confinement: Option<&Rules>,
         agent: &AgentId,
         runs_elsewhere: bool,
     ) -> Readiness {
@@ -126,14 +128,13 @@ impl Fetches {
         if of_app.revision != target.revision() {
             *of_app = OfApp::new(target);
         }
-        let OfApp { requests, agents, waiting, problem, .. } = of_app;
-        if requests.is_empty() {
+        let OfApp { request_ids, agents, waiting, problem, .. } = of_app;
+        if request_ids.is_empty() {
             return Readiness::Ready;
         }
         let state = agents.entry(agent.clone()).or_insert_with(|| {
             *waiting += 1;
-            let open = requests.iter().map(|it| it.request_id.clone()).collect();
-            OnAgent { open, due: now, failures: 0 }
+            OnAgent { open: request_ids.clone(), due: now, failures: 0 }
         });
         if runs_elsewhere && state.failures >= FAILURES_MAX && !state.open.is_empty() {
             state.open.clear();
@@ -146,8 +147,8 @@ impl Fetches {
             return Readiness::Waiting(Vec::new(), state.due);
         }
         state.due = now + REPEAT_AFTER;
-        let open = requests.iter().filter(|it| state.open.contains(&it.request_id));
-        let sent = open.map(|it| Fetch { agent_id: agent.to_string(), ..it.clone() });
+        let open = requests(target, confinement).filter(|it| state.open.contains(&it.request_id));
+        let sent = open.map(|it| Fetch { agent_id: agent.to_string(), ..it });
         Readiness::Waiting(sent.collect(), state.due)
     }
 
@@ -207,14 +208,9 @@ impl Fetches {
 
 impl OfApp {
     fn new(target: &RunSpec) -> Self {
-        let of_pod = target.containers().iter().map(|container| &container.task);
-        let tasks = target.pod.is_none().then_some(target).into_iter().chain(of_pod);
-        let revision = target.revision();
-        let request = |(index, task)| request(format!("{index} {revision} {}", target.id), task);
-        let requests = tasks.enumerate().filter_map(request).collect();
         Self {
-            revision,
-            requests,
+            revision: target.revision(),
+            request_ids: requests(target, None).map(|request| request.request_id).collect(),
             agents: BTreeMap::new(),
             waiting: 0,
             problem: None,
@@ -223,8 +219,17 @@ impl OfApp {
     }
 }
 
+/// One request for each container that has something to fetch, without its agent.
+fn requests(target: &RunSpec, confinement: Option<&Rules>) -> impl Iterator<Item = Fetch> {
+    let of_pod = target.containers().iter().map(|container| &container.task);
+    let tasks = target.pod.is_none().then_some(target).into_iter().chain(of_pod);
+    tasks.enumerate().filter_map(move |(index, task)| {
+        request(format!("{index} {} {}", target.revision(), target.id), task, confinement)
+    })
+}
+
 /// `None`: the task has neither an image nor URIs.
-fn request(request_id: String, task: &RunSpec) -> Option<Fetch> {
+fn request(request_id: String, task: &RunSpec, confinement: Option<&Rules>) -> Option<Fetch> {
     let engine = task.container.as_ref().map(|it| &it.engine).filter(|it| **it != Engine::Mesos);
     // An agent gets the credentials only with a task.
     let engine = engine.filter(|_| task.secrets.pull.is_none());
@@ -232,8 +237,11 @@ fn request(request_id: String, task: &RunSpec) -> Option<Fetch> {
         return None;
     }
     let uris = task.fetch.iter().cloned().map(Into::into).collect();
-    let command = v1::CommandInfo { uris, ..v1::CommandInfo::default() };
-    let container = engine.map(|it| v1::ContainerInfo::from(Container::only(it.clone())));
+    let mut command = v1::CommandInfo { uris, ..v1::CommandInfo::default() };
+    let mut container = engine.map(|it| v1::ContainerInfo::from(Container::only(it.clone())));
+    if let Some(rules) = confinement {
+        rules.confine_fetch(&mut command, container.as_mut());
+    }
     let container = container.map(|it| wire::encode(Encoding::Protobuf, &it));
     Some(Fetch {
         request_id,

@@ -229,14 +229,27 @@ impl Marathon {
         let Some(agent) = running.and_then(|it| it.agent()).map(|it| it.id.clone()) else {
             return !self.is_unfetchable(successor);
         };
-        // An agent fetches ahead without confinement.
+        let mut confinement = None;
         if self.may_be_confined(successor) {
-            return true;
+            let runtimes =
+                self.agents.get(&agent).and_then(|it| it.agent.as_ref()?.runtimes.as_ref());
+            // An agent of release 0.3.0 would fetch without confinement.
+            let is_able = runtimes.is_some_and(|it| it.for_namespaces().confines_fetches());
+            confinement = self.objects.table().rules(&successor.role);
+            if !is_able || confinement.is_none() {
+                return true;
+            }
         }
         let can_move = !successor.global && !successor.is_bound_by_volumes();
         let runs_elsewhere =
             can_move && self.instances.tally(&successor.id, successor.revision()..).up > 0;
-        match self.reconciler.fetches.check(now.mono, successor, &agent, runs_elsewhere) {
+        match self.reconciler.fetches.check(
+            now.mono,
+            successor,
+            confinement.as_ref(),
+            &agent,
+            runs_elsewhere,
+        ) {
             Readiness::Ready => true,
             Readiness::Waiting(requests, again) => {
                 for request in requests {

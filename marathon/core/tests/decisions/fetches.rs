@@ -6,12 +6,18 @@ use meros_marathon_core::apps::{Fetch, Ordered, Rollout, RunSpec, Share, Upgrade
 use meros_marathon_core::input::{Input, MasterEvent};
 use meros_marathon_core::output::{Call, ChangeError};
 use meros_marathon_core::reconciler::Reason;
+use meros_objects::kinds::namespace::Namespace;
+use meros_objects::{Key, Object};
 use meros_proto::extension::call::Message;
 use meros_proto::extension::fetched::Outcome;
 use meros_proto::extension::{Feature, Fetched};
 use meros_proto::machine::Outputs;
+use meros_proto::v1;
+use meros_proto::wire::{self, Encoding};
 use meros_service_core::ExtensionEvent;
 
+use crate::containers::docker;
+use crate::runtimes::announce;
 use crate::world::{World, app, changed, id};
 
 const MOMENT: Duration = Duration::from_secs(3);
@@ -206,4 +212,40 @@ fn an_update_that_one_agent_holds_up_for_good_is_failing() {
         assert_eq!(world.view().fetches[&id("/a")].is_failing, is_failing);
     }
     world.put(spec(3)).unwrap();
+}
+
+#[test]
+fn a_namespaces_image_is_fetched_ahead_only_by_an_agent_that_confines_that() {
+    for (runtimes, is_asked) in
+        [("docker confines confines-fetches", true), ("docker confines", false)]
+    {
+        let mut world = World::with(1, 3, |config| config.role = "shop".into());
+        world.master.role = "shop";
+        let (key, spec) =
+            (Key::of::<Namespace>("", "shop"), serde_json::json!({"privileges": ["host-network"]}));
+        world.objects.put(Object { key, spec, ..Object::default() });
+        world.run_for(MOMENT);
+        world.tell(ExtensionEvent::Hello { features: vec![Feature::Fetch, Feature::Agents] });
+        announce(&mut world, [runtimes; 3]);
+        let spec = |revision| RunSpec {
+            id: id("/shop/a"),
+            role: "shop".into(),
+            container: docker(Vec::new()),
+            ..stop_first(1, revision, 0.0)
+        };
+        world.deploy(&[spec(1)]);
+        world.put(spec(2)).unwrap();
+        world.run_for(MOMENT);
+        let request = world.calls.iter().find_map(|call| match call {
+            Call::Extension(Message::Fetch(request)) => Some(request.clone()),
+            _ => None,
+        });
+        assert_eq!((request.is_some(), world.take_kills().is_empty()), (is_asked, is_asked));
+        let Some(request) = request else { continue };
+        let command = wire::decode(Encoding::Protobuf, &request.command_info).unwrap();
+        let container: v1::ContainerInfo =
+            wire::decode(Encoding::Protobuf, &request.container_info).unwrap();
+        assert_eq!(meros_namespaces::of_confined_fetch(&command), Some("shop"));
+        assert!(container.docker.unwrap().force_pull_image());
+    }
 }

@@ -12,7 +12,7 @@ use crate::agent_feed::snapshot;
 use crate::world::{World, app};
 
 /// Lists the agents, each with these features.
-fn announce(world: &mut World, features: [&str; 3]) {
+pub(crate) fn announce(world: &mut World, features: [&str; 3]) {
     let agents = world.master.described().into_iter().zip(features).map(|(agent, features)| {
         let features = Vec::from_iter(features.split_whitespace().map(str::to_owned));
         (Agent { runtimes: Runtimes::parse(&features).map(Arc::new), ..agent }, AgentState::Active)

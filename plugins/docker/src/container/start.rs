@@ -57,7 +57,10 @@ impl Container {
         let launch = &*launch;
         let mut request = self.translate(launch).await?;
         if launch.is_confined {
-            request.body.image = Some(images::get_confined(&self.context, &request, launch).await?);
+            let (wanted, info) = ((&request.image, &*request.platform), &launch.info);
+            let name =
+                images::get_confined(&self.context, wanted, request.pull, info, &launch.sandbox);
+            request.body.image = Some(name.await?);
             request.pull = Pull::Never;
         }
         let mut pull = request.pull;
