@@ -33,6 +33,7 @@ mod limits;
 mod runtimes;
 pub mod sandbox;
 mod transfer;
+mod tree_walk;
 mod usage;
 mod volumes;
 

@@ -1,11 +1,12 @@
 //! Counts a directory tree in steps, so that one with millions of files doesn't delay the others.
 
 use std::collections::HashSet;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use meros_agent_core::limits::disk::Size;
+use rustix::fs::FileType;
+
+use crate::tree_walk::TreeWalk;
 
 /// stat(2) counts in these, whatever the file system's blocks are.
 const BLOCK_BYTES: u64 = 512;
@@ -14,7 +15,7 @@ const BLOCK_BYTES: u64 = 512;
 /// meanwhile, or can't be read, isn't counted.
 #[derive(Debug, Default)]
 pub(crate) struct Walk {
-    unread: Vec<PathBuf>,
+    tree: TreeWalk,
     linked: HashSet<(u64, u64)>,
     sum: Size,
 }
@@ -23,41 +24,26 @@ impl Walk {
     /// Reads whole directories until it has seen so many entries. Returns the size if it has finished; the next step
     /// then begins anew. Blocks.
     pub(crate) fn step(&mut self, root: &Path, entries_max: usize) -> Option<Size> {
-        if self.unread.is_empty() {
-            self.unread.push(root.to_owned());
-        }
-        let mut entries = 0;
-        while let Some(directory) = self.unread.pop_if(|_| entries < entries_max) {
-            // It may have been replaced by a link since the last step.
-            let Some(own) = fs::symlink_metadata(&directory).ok().filter(|it| it.is_dir()) else {
-                continue;
-            };
-            self.add(&own);
-            for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
-                entries += 1;
-                let Ok(found) = entry.metadata() else { continue };
-                if found.is_dir() {
-                    self.unread.push(entry.path());
-                } else if found.nlink() == 1 || self.linked.insert((found.dev(), found.ino())) {
-                    self.add(&found);
-                }
+        self.tree.step(root, entries_max, |found| {
+            let has_one_name = found.st_nlink == 1
+                || FileType::from_raw_mode(found.st_mode) == FileType::Directory;
+            if has_one_name || self.linked.insert((found.st_dev, found.st_ino)) {
+                self.sum.bytes += found.st_blocks.unsigned_abs() * BLOCK_BYTES;
+                self.sum.inodes += 1;
             }
-        }
-        self.unread.is_empty().then(|| std::mem::take(self).sum)
+        });
+        self.tree.is_finished().then(|| std::mem::take(self).sum)
     }
 
     pub(super) fn is_unfinished(&self) -> bool {
-        !self.unread.is_empty()
-    }
-
-    fn add(&mut self, found: &fs::Metadata) {
-        self.sum.bytes += found.blocks() * BLOCK_BYTES;
-        self.sum.inodes += 1;
+        !self.tree.is_finished()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
