@@ -11,7 +11,7 @@ use warp::reply::Response;
 
 use crate::api::request::Request;
 use crate::api::respond::Rejection;
-use crate::api::{Api, is_read, json, respond};
+use crate::api::{Api, is_read, json};
 
 /// How long a request waits for a new leader to read everything.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -23,7 +23,9 @@ pub(crate) async fn answer(api: Arc<Api>, request: Request) -> Response {
     if !is_read(&request.method) {
         return Rejection::method("GET", &request.method).into_response();
     }
-    let _ = tokio::time::timeout(WAIT_MAX, api.gateways.until(Routing::is_complete)).await;
+    if let Err(rejection) = until_read(&api).await {
+        return rejection.into_response();
+    }
     let permit = RENDERING.acquire().await;
     let render = move || {
         let _permit = permit;
@@ -34,7 +36,19 @@ pub(crate) async fn answer(api: Arc<Api>, request: Request) -> Response {
         }
         Some(json(&request, serde_json::to_vec(&view).ok()?))
     };
-    tokio::task::spawn_blocking(render).await.ok().flatten().unwrap_or_else(|| {
-        respond::text(StatusCode::SERVICE_UNAVAILABLE, "The leader hasn't read the routes yet")
-    })
+    tokio::task::spawn_blocking(render)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| unread().into_response())
+}
+
+/// Waits until a new leader has read everything that a view of the gateways needs.
+pub(super) async fn until_read(api: &Api) -> Result<(), Rejection> {
+    let complete = api.gateways.until(Routing::is_complete);
+    tokio::time::timeout(WAIT_MAX, complete).await.map_err(|_| unread())
+}
+
+pub(super) fn unread() -> Rejection {
+    Rejection::new(StatusCode::SERVICE_UNAVAILABLE, "The leader hasn't read the routes yet")
 }

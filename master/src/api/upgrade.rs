@@ -12,7 +12,7 @@ use warp::reply::Response;
 use crate::api::convert::kept;
 use crate::api::request::Request;
 use crate::api::respond::{self, Rejection};
-use crate::api::{Api, json, scheduler};
+use crate::api::{Api, gateways, json, scheduler};
 
 /// How many processes a refusal names.
 const NAMED_MAX: usize = 10;
@@ -89,10 +89,10 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
     }
     pending.extend(pending_agents(&snapshot));
     pending.extend(pending_frameworks(&snapshot));
-    let gateways = api.gateways.view(&api.guard, &request.caller, None).unwrap_or_default();
-    pending.extend(gateways.gateways.into_iter().filter_map(|gateway| {
-        Pending::unless_upgraded("gateway", gateway.hostname, Some(&gateway.version))
-    }));
+    // Masters of the first releases have no objects, and so never read routes.
+    if version >= ClusterVersion::LAST_AUTOMATIC {
+        pending.extend(pending_gateways(api, request).await?);
+    }
     Ok(Upgrade {
         release: MEROS_VERSION,
         version: version.0,
@@ -114,6 +114,15 @@ fn pending_agents(snapshot: &Snapshot) -> impl Iterator<Item = Pending> {
         name: id.to_string(),
         reason: "is absent, so its release is unknown".to_owned(),
     }))
+}
+
+async fn pending_gateways(api: &Api, request: &Request) -> Result<Vec<Pending>, Rejection> {
+    gateways::until_read(api).await?;
+    let view = api.gateways.view(&api.guard, &request.caller, None).ok_or_else(gateways::unread)?;
+    let pending = view.gateways.into_iter().filter_map(|gateway| {
+        Pending::unless_upgraded("gateway", gateway.hostname, Some(&gateway.version))
+    });
+    Ok(pending.collect())
 }
 
 /// Only Marathon and the batch framework announce themselves. Other frameworks store nothing of ours.
