@@ -174,15 +174,15 @@ impl Places {
 
 impl Listing<'_> {
     fn add_volume(&mut self, volume: StoredVolume, consumers: &[Consumer]) {
-        let StoredVolume { id, namespace, name, directory, mut writers } = volume;
+        let StoredVolume { id, namespace, name, directory, mut writers, is_in_trash } = volume;
         let Some(path) = directory.or_else(|| self.in_daemon(name.clone())) else { return };
         writers.retain(|writer| consumers.iter().any(|it| it.container == *writer));
-        // A volume that the leader doesn't name is new, or was removed and counts toward no quota.
+        // A volume that the leader doesn't name is new, or in the trash, which the leader adds up.
         let limits = self.policy.volumes.get(&id);
         let counts = limits.is_some() || !writers.is_empty();
         let place = Place {
             kind: Kind::Volume,
-            title: format!("the volume {name}"),
+            title: format!("the volume {name}{}", if is_in_trash { " in the trash" } else { "" }),
             gate: Some(path.clone()),
             namespace: Some(namespace)
                 .filter(|it| counts && self.policy.namespaces.contains_key(it)),

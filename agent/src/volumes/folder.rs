@@ -157,7 +157,11 @@ impl Folder {
 
     /// Without those that can't be read: their own use fails.
     pub(super) fn records(&self) -> Vec<Record> {
-        names_in(&self.path.join("volumes")).filter_map(|id| self.read(&id).ok()?).collect()
+        self.records_with_trash().into_iter().filter(|record| !record.is_retired).collect()
+    }
+
+    pub(super) fn records_with_trash(&self) -> Vec<Record> {
+        names_in(&self.path.join("volumes")).filter_map(|id| self.read_any(&id).ok()?).collect()
     }
 
     /// Those with this name, in any namespace and in the trash. Reads no other record twice.

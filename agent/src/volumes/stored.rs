@@ -17,6 +17,7 @@ pub(crate) struct StoredVolume {
     pub(crate) directory: Option<PathBuf>,
     /// The outermost containers that can write to it.
     pub(crate) writers: Vec<ContainerId>,
+    pub(crate) is_in_trash: bool,
 }
 
 impl Volumes {
@@ -28,11 +29,13 @@ impl Volumes {
                 mounts.entry(mount.volume).or_default().push((container.root(), mount.source));
             }
         }
-        let records = self.folder.records().into_iter().filter(|it| it.spec.is_directory());
+        let records =
+            self.folder.records_with_trash().into_iter().filter(|it| it.spec.is_directory());
         let stored = records.map(|record| {
             let directory = (!record.is_adopted).then(|| self.folder.data(&record.id));
             // An earlier volume of the same name may still be here.
-            let own = mounts.get(&record.key()).into_iter().flatten();
+            let own =
+                mounts.get(&record.key()).filter(|_| !record.is_retired).into_iter().flatten();
             let own = own.filter(|mount| directory.as_ref().is_none_or(|it| *it == mount.1));
             let writers = own.map(|it| it.0.clone()).collect();
             StoredVolume {
@@ -41,6 +44,7 @@ impl Volumes {
                 name: record.name,
                 directory,
                 writers,
+                is_in_trash: record.is_retired,
             }
         });
         stored.collect()

@@ -3,6 +3,9 @@
 //! Agents enforce a disk quota themselves, since they see who grows: each learns what is used elsewhere. For a memory
 //! quota the leader chooses the tasks, so that no more end than are needed.
 //!
+//! A namespace's trash may hold as much as its quota, so that a removal makes room and a restore ends no task. What it
+//! holds beyond that counts as use.
+//!
 //! An agent's numbers count only for the namespaces and volumes that the leader knows to be on it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -14,7 +17,8 @@ use meros_master_core::registry::PriorityClass;
 use meros_namespaces::{Burst, Namespace, memory_victims};
 use meros_objects::kinds::namespace::of_role;
 use meros_objects::kinds::quota_policy::QuotaPolicy;
-use meros_objects::kinds::volume::Volume;
+use meros_objects::kinds::volume::{Cause, Volume};
+use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, Spec, Table};
 use meros_proto::cluster_version::Gate;
 use meros_proto::task_state::holds_resources;
@@ -89,6 +93,8 @@ pub(super) struct Stored {
     enforces: bool,
     namespaces: Vec<Arc<Object>>,
     volumes: Vec<Arc<Object>>,
+    /// The entries of the trash whose namespaces exist.
+    trash: Vec<Arc<Object>>,
 }
 
 impl<'a> Cluster<'a> {
@@ -115,7 +121,23 @@ impl Stored {
     pub(super) fn of(table: &Table) -> Self {
         let all = |kind| table.list(kind, None).filter(|it| !it.is_removed()).cloned().collect();
         let (namespaces, volumes) = (all(Namespace::KIND.name), all(Volume::KIND.name));
-        Self { enforces: table.enforces_quotas(), namespaces, volumes }
+        let trash = table.list(VolumeDeletion::KIND.name, None);
+        let trash = trash.filter(|it| table.owner_of_deletion(it).is_some()).cloned().collect();
+        Self { enforces: table.enforces_quotas(), namespaces, volumes, trash }
+    }
+
+    /// The MiB of removed and replaced volumes, by namespace. What an operator's drain leaves isn't a team's doing.
+    /// `sizes` are by the ids of agent and copy.
+    fn trash_sizes(&self, sizes: &HashMap<(&str, &str), f64>) -> HashMap<String, f64> {
+        let mut sums = HashMap::<String, f64>::new();
+        for (volume, entry) in self.trash.iter().filter_map(|it| it.discarded()) {
+            let cause = entry.status.removal.map(|removal| removal.cause);
+            if matches!(cause, Some(Cause::Removed | Cause::Replaced)) {
+                let size = sizes.get(&(&*entry.agent.id, &*entry.status.id)).copied();
+                *sums.entry(volume.namespace).or_default() += size.unwrap_or(0.0);
+            }
+        }
+        sums
     }
 }
 
@@ -157,11 +179,13 @@ impl Quotas {
                 specs.get(&*volume.key.namespace),
             );
         }
+        let trash = stored.trash_sizes(&sizes);
         for (name, spec) in &specs {
             let of =
                 |agent: &str| samples.get(agent)?.namespaces.iter().find(|it| it.name == *name);
             let agents = hosts.get(name).into_iter().flatten().map(|agent| (*agent, of(agent)));
-            own.add_namespace(name, spec, &Vec::from_iter(agents));
+            let trash_mib = trash.get(*name).copied().unwrap_or(0.0);
+            own.add_namespace(name, spec, &Vec::from_iter(agents), trash_mib);
         }
         for (agent, sample) in samples {
             let hostname = cluster.hostnames.get(&**agent).copied().unwrap_or(agent);
@@ -222,6 +246,7 @@ impl Quotas {
         name: &str,
         spec: &Namespace,
         agents: &[(&str, Option<&NamespaceSample>)],
+        trash_mib: f64,
     ) {
         let used = |sample: Option<&NamespaceSample>| {
             sample.map_or((0.0, 0.0), |it| (amount(it.memory_mib), amount(it.disk_mib)))
@@ -229,6 +254,8 @@ impl Quotas {
         let each = agents.iter().map(|it| used(it.1));
         let (mem, disk) = each.fold((0.0, 0.0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
         let [mem_quota, disk_quota] = ["mem", "disk"].map(|it| spec.quota.get(it).copied());
+        let trash_excess = disk_quota.map_or(0.0, |quota| (trash_mib - quota).max(0.0));
+        let disk = disk + trash_excess;
         for (agent, sample) in agents {
             let limits = NamespaceLimits {
                 task_disk_mib: spec.max_task.get("disk").copied(),
@@ -245,8 +272,13 @@ impl Quotas {
                 .insert(name.to_owned(), limits);
         }
         if let Some(quota) = disk_quota.filter(|quota| disk > *quota) {
-            let detail =
+            let mut detail =
                 format!("the namespace uses {disk:.0} MiB of disk, and its quota is {quota} MiB");
+            if trash_excess > 0.0 {
+                detail += &format!(
+                    "; {trash_excess:.0} MiB are in the trash: see `meros volume rm --purge`"
+                );
+            }
             self.add_excess(name.to_owned(), name, &detail, "its tasks end when they write more");
         }
         if let Some(quota) = mem_quota.filter(|quota| mem > *quota) {
@@ -346,17 +378,26 @@ fn amount(mib: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use meros_objects::kinds::volume::{Discarded, DiskCopy, Found, Home};
     use meros_usage_link::{BurstSample, VolumeSample};
 
     use super::*;
 
     /// blog has tasks on the agents a and b, and a volume on c. The agent d has nothing of it.
-    fn survey(enforces: bool) -> Quotas {
+    /// The copies in its `trash` are on c too, and have 400 MiB each.
+    fn survey(enforces: bool, trash: &[Cause]) -> Quotas {
         let object =
             |key, spec, status| Arc::new(Object { key, spec, status, ..Object::default() });
         let spec = json!({"quota": {"mem": 1000, "disk": 500}, "maxTask": {"disk": 200}});
         let status = json!({"id": "v", "agent": {"id": "c"}});
+        let discard = |(number, cause): (usize, &Cause)| {
+            let agent = Home { id: "c".into(), ..Home::default() };
+            let copy = DiskCopy { id: number.to_string(), ..DiskCopy::default() };
+            let entry = Discarded::of(Found { agent, copy }, *cause, 1);
+            Arc::new(Object::of_discarded(&Key::of::<Volume>("blog", "old"), entry))
+        };
         let stored = Stored {
+            trash: trash.iter().enumerate().map(discard).collect(),
             enforces,
             namespaces: vec![object(Key::of::<Namespace>("", "blog"), spec, json!({}))],
             volumes: vec![object(Key::of::<Volume>("blog", "data"), json!({"size": 300}), status)],
@@ -367,7 +408,10 @@ mod tests {
             let burst = BurstSample { container, mib: memory_mib / 2.0, priority: 0, has_volumes };
             let own =
                 NamespaceSample { name: "blog".into(), memory_mib, disk_mib, bursts: vec![burst] };
-            let volumes = vec![VolumeSample { id: "v".into(), disk_mib }];
+            let mut volumes = vec![VolumeSample { id: "v".into(), disk_mib }];
+            volumes.extend(
+                (0..trash.len()).map(|it| VolumeSample { id: it.to_string(), disk_mib: 400.0 }),
+            );
             let sample = AgentSamples { namespaces: vec![own], volumes, ..AgentSamples::default() };
             (agent.to_owned(), Arc::new(sample))
         });
@@ -378,7 +422,7 @@ mod tests {
 
     #[test]
     fn use_adds_up_over_the_agents_that_have_something_of_the_namespace() {
-        let quotas = survey(true);
+        let quotas = survey(true, &[]);
         assert_eq!(
             json!(quotas.namespaces),
             json!([{"name": "blog", "mem": 1100.0, "disk": 320.0}])
@@ -390,9 +434,24 @@ mod tests {
     }
 
     #[test]
+    fn the_trash_counts_as_far_as_it_is_larger_than_the_quota() {
+        for (trash, excess) in [
+            (&[Cause::Removed][..], 0.0),
+            (&[Cause::Removed, Cause::Moved], 0.0),
+            (&[Cause::Removed, Cause::Replaced], 300.0),
+        ] {
+            let quotas = survey(true, trash);
+            assert_eq!(quotas.policy_of("a").namespaces["blog"].disk_elsewhere_mib, 270.0 + excess);
+            let is_named =
+                quotas.problems.iter().any(|it| it.detail.contains("300 MiB are in the trash"));
+            assert_eq!(is_named, excess > 0.0);
+        }
+    }
+
+    #[test]
     fn a_memory_quota_ends_no_more_than_it_must_and_nothing_unless_it_is_enforced() {
         for (enforces, expected) in [(true, &["on-b"][..]), (false, &[])] {
-            let quotas = survey(enforces);
+            let quotas = survey(enforces, &[]);
             let orders =
                 ["a", "b", "c", "d"].into_iter().flat_map(|it| quotas.policy_of(it).evictions);
             assert_eq!(Vec::from_iter(orders.map(|it| it.container)), expected);
