@@ -19,6 +19,11 @@ const LOCK_PAUSES: [u64; 3] = [0, 5, 20];
 const INCOMPLETE: i32 = 3;
 /// What it says if it can't read a repository's first file.
 const NO_REPOSITORY: [&str; 2] = ["Is there a repository", "does not exist"];
+/// restic's exit status doesn't tell damage from other failures.
+const AFTER_FAILED_CHECK: &str =
+    "if the repository is damaged, move it aside, and start a new one with `meros backup run`";
+const AFTER_FAILED_RESTORE: &str =
+    "if the snapshot is damaged, another one may be whole: `meros backup snapshots` lists them";
 
 impl Restic {
     /// Checks that the repository takes snapshots, and creates a missing one.
@@ -77,7 +82,8 @@ impl Restic {
     /// Reads all data, and checks it and the repository's structure.
     pub async fn check(&self) -> Result<(), String> {
         // A lock would make another cluster's runs fail. Those of this one wait anyway.
-        self.run(&["check", "--read-data", "--no-lock"]).await.map(drop)
+        let checked = self.run(&["check", "--read-data", "--no-lock"]).await;
+        checked.map(drop).map_err(|why| format!("{why}; {AFTER_FAILED_CHECK}"))
     }
 
     /// The latest snapshot of a volume.
@@ -115,7 +121,10 @@ impl Restic {
         let mut arguments = vec!["restore", "--no-lock", "--target=."];
         arguments.extend(has_holes.then_some("--sparse").into_iter().chain(["--", snapshot]));
         let output = self.output(folder, &arguments, &[]).await?;
-        if output.status.success() { Ok(has_holes) } else { Err(complaint(&output)) }
+        match output.status.success() {
+            true => Ok(has_holes),
+            false => Err(format!("{}; {AFTER_FAILED_RESTORE}", complaint(&output))),
+        }
     }
 
     /// `unlock` removes the locks of this host's ended processes, and those that nobody has renewed for 30 minutes.

@@ -129,7 +129,7 @@ impl Status {
             conflict.awaits_home = true;
         }
         self.set_history(self.history_of_successor());
-        (self.id, self.reinstating) = (id.to_owned(), false);
+        (self.id, self.reinstating, self.awaits_restore) = (id.to_owned(), false, false);
     }
 
     pub(crate) fn set_history(&mut self, history: History) {
@@ -158,6 +158,11 @@ impl Status {
     pub fn trouble(&self) -> Option<String> {
         let home = self.agent.as_ref().map_or("", |home| &home.hostname);
         let Some(conflict) = &self.conflict else {
+            if self.awaits_restore {
+                let remedy =
+                    "if that has failed, repeat `meros backup restore`, or remove the volume";
+                return Some(format!("waits for a restore, so its data is missing: {remedy}"));
+            }
             let waiting = || format!("waits for its agent {home} to take it out of the trash");
             return self.reinstating.then(waiting);
         };

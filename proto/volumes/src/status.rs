@@ -58,6 +58,9 @@ pub struct Status {
     /// Its agent has yet to take the copy out of the trash.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reinstating: bool,
+    /// It was created by a restore that hasn't ended, so it has no data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_restore: bool,
     /// Only in an entry of the trash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removal: Option<Removal>,

@@ -195,9 +195,14 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
     // So restic fails in the middle.
     let repair = cluster.damage("default/nightly");
     cluster.fails("backup restore nightly data-0 --replace", "restic: ").await;
-    cluster.fails("backup restore nightly data-0 --to copy", "restic: ").await;
+    cluster.fails("backup restore nightly data-0 --to copy", "another one may be whole").await;
+    check(&cluster.begin("status").ended().await, 0, &["repeat `meros backup restore`"]);
+    assert!(cluster.succeeds("volume ls").await.contains("waits for a restore"));
     cluster.fails("volume export copy -", "its data is missing").await;
     repair();
+    cluster.succeeds("backup restore nightly data-0 --to copy").await;
+    assert!(facts(&cluster.data(2, "copy").await) == expected);
+    assert!(!cluster.succeeds("volume ls").await.contains("waits for a restore"));
     cluster.take("starts", "").await;
 
     cluster.succeeds("backup restore nightly data-0 --replace").await;
@@ -315,7 +320,7 @@ async fn only_current_data_is_ok_and_only_old_snapshots_are_deleted() {
     cluster.succeeds("backup update nightly -v data").await;
 
     let repair = cluster.damage("default/nightly");
-    cluster.fails("backup verify nightly", "restic: ").await;
+    cluster.fails("backup verify nightly", "move it aside").await;
     cluster.needs_attention("unverified", "data-0: on 127.0.0.1: restic: ").await;
     repair();
     let verified = cluster.succeeds("backup verify nightly").await;

@@ -177,9 +177,11 @@ fn reserve(
     }
     match object.volume_status() {
         status @ Status { generation: 0, .. } => {
-            let status = json!(Status { agent: Some(home.clone()), generation: 1, ..status });
+            let agent = Some(home.clone());
+            let status = json!(Status { agent, generation: 1, awaits_restore: true, ..status });
             Ok((transaction.put(Object { status, ..object }), false))
         }
+        Status { awaits_restore: true, conflict: None, .. } => Ok((object, false)),
         _ if wish.replace => Ok((object, true)),
         _ => Err(Conflict(format!("the {key} exists: give --replace, or another name with --to"))),
     }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::{Key, Kind, Object, Spec, Table};
 
 pub use meros_volumes::csi;
-pub use meros_volumes::{Mode, Writer, Writing, accept_command};
+pub use meros_volumes::{Mode, Writer, WriterReport, Writing, accept_command};
 
 impl Spec for Volume {
     const KIND: Kind = Kind {
@@ -40,7 +40,9 @@ impl Object {
     /// Why no task gets this volume, and what an operator can do about it.
     pub fn volume_trouble(&self) -> Option<String> {
         // Most volumes need not be parsed.
-        self.status.get("conflict").or(self.status.get("reinstating"))?;
+        ["conflict", "reinstating", "awaitsRestore"]
+            .iter()
+            .find_map(|field| self.status.get(field))?;
         Some(format!("it {}", self.volume_status().trouble()?))
     }
 }
