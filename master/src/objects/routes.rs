@@ -129,7 +129,7 @@ impl ObjectRoutes {
             return self.order_move(&key, &mut request).await;
         }
         if copied.is_some() {
-            return self.order_copy(&key, &mut request).await;
+            return self.order_copy(controller, &key, &mut request).await;
         }
         if controller.grants_rights()
             && !is_read(&request.method)

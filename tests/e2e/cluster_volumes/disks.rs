@@ -122,7 +122,8 @@ async fn a_removed_volume_stays_in_the_trash_apart_from_the_next_of_its_name() {
     cluster.import("db", 1, "the new one").await;
     cluster.exports(&format!("--removed {id}"), "1\n2\n3\n").await;
 
-    released(master, "db").await;
+    // The export's claim outlasts it for a moment.
+    cluster.exports("db", "the new one").await;
     let second = cluster.data(1).await;
     check(&cluster.run(&format!("volume reinstate {id}")).await, 1, &["--replace"]);
     let line = format!("volume reinstate {id:.8} --replace");

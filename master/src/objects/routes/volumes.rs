@@ -58,6 +58,7 @@ impl ObjectRoutes {
 
     pub(super) async fn order_copy(
         &self,
+        controller: &dyn Controller,
         key: &Key,
         request: &mut Request,
     ) -> Result<Response, Rejection> {
@@ -68,6 +69,9 @@ impl ObjectRoutes {
         let body = request.take_body_up_to(request::SHORT_BODY_BYTES_MAX).await?;
         let order: CopyOrder = serde_json::from_slice(&body)
             .map_err(|error| ObjectError::Invalid(format!("the body is invalid: {error}")))?;
+        if matches!(order, CopyOrder::Reinstate { replace: true, .. }) {
+            controller.prepare_remove(key).await?;
+        }
         let deletion = Key::of::<VolumeDeletion>("", order.id());
         let has_all_trash = self.permits(&request.caller, Action::UpdateObject, &deletion);
         let change = self.objects.change(|transaction| {
