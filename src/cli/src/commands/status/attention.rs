@@ -93,7 +93,6 @@ pub(super) async fn find(
     all.extend(jobs.iter().filter_map(of_job));
     all.extend(findings.take("volumes", volume::problems(master).await, false));
     all.extend(findings.take("backups", backup::list::problems(master).await, false));
-    all.extend(volume::settings::writer_problems(master).await);
     all.extend(findings.take("routes", Routes::attention(master).await, false));
     Findings { problems: all, ..findings }
 }

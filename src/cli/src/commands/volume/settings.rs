@@ -4,10 +4,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use meros_objects::kinds::volume::{Mode, Status, Volume};
 use meros_objects::{Object, Spec};
 use meros_sdk::http::StatusCode;
-use meros_web::attention::Problem;
 use serde_json::{Value, json};
 
-use crate::client::api::Api;
 use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
 
@@ -94,17 +92,4 @@ pub(crate) fn describe_writers(status: &Status) -> String {
         (mode, _) => format!("any number (mode {})", mode.name()),
     };
     status.writer_warning().map_or(rule.clone(), |warning| format!("{rule}; {warning}"))
-}
-
-/// The volumes with writers that shouldn't run side by side, as far as the caller may see them.
-pub(crate) async fn writer_problems(master: &Api) -> Vec<Problem> {
-    // Mesos and releases before 0.3.0 have no volumes.
-    let all: Vec<Object> = master.get("/objects/volumes").await.unwrap_or_default();
-    let problem = |volume: &Object| {
-        meros_web::attention::of_writers(
-            &volume.key.title(),
-            volume.volume_status().writer_warning(),
-        )
-    };
-    all.iter().filter_map(problem).collect()
 }

@@ -6,7 +6,7 @@ use meros_objects::kinds::volume::{CopyOrder, Discarded, Found, Named, Storage, 
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec};
 use meros_sdk::http::{Method, StatusCode};
-use meros_web::attention::Problem;
+use meros_web::attention::{Problem, of_writers};
 use serde_json::json;
 
 use crate::client::api::Api;
@@ -150,14 +150,16 @@ pub(super) fn find_candidate(
     }
 }
 
-/// The blocked volumes that the caller may see.
+/// The volumes that are blocked, or have writers that shouldn't run side by side, as far as the caller may see them.
 pub(crate) async fn problems(master: &Api) -> Result<Vec<Problem>, Failure> {
     let all: Vec<Object> = master.get("/objects/volumes").await?;
-    let problem = |volume: &Object| {
+    let blocked = |volume: &Object| {
         let (name, detail) = (volume.key.title(), volume.volume_trouble()?);
         Some(Problem { kind: "volume", name, state: "blocked".to_owned(), detail })
     };
-    Ok(all.iter().filter_map(problem).collect())
+    let crowded =
+        |volume: &Object| of_writers(&volume.key.title(), volume.volume_status().writer_warning());
+    Ok(all.iter().filter_map(blocked).chain(all.iter().filter_map(crowded)).collect())
 }
 
 /// The one entry with this id, or of the volume with this name in the place's namespace.
