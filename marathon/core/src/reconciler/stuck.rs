@@ -11,7 +11,8 @@ use crate::state::Marathon;
 const NOT_LAUNCHED: &str = "Failed to launch container";
 
 impl Marathon {
-    /// Whether `plan` gives an app that `deployment` is stuck on a new revision, or removes it.
+    /// Whether `plan` gives an app that `deployment` is stuck on a new revision, removes it, or scales away
+    /// instances that can never start.
     pub(crate) fn corrects(&self, plan: &Plan, deployment: &DeploymentId) -> bool {
         let Some(running) = self.deployments.plan(deployment) else { return false };
         // A replaced deployment can no longer be rolled back, which returns a removed app with its data.
@@ -20,8 +21,13 @@ impl Marathon {
         };
         let is_corrected = |app: &PathId| {
             plan.affected.get(app).zip(self.root.apps.get(app)).is_some_and(|(change, target)| {
-                change.after.as_ref().is_none_or(|next| next.revision() != target.revision())
-                    && self.is_stuck(target)
+                let next = change.after.as_ref();
+                let is_replaced = next.is_none_or(|next| next.revision() != target.revision());
+                let is_scaled_down = next.is_some_and(|next| next.instances < target.instances);
+                match self.has_too_many_writers(target) {
+                    true => is_replaced || is_scaled_down,
+                    false => is_replaced && self.is_stuck(target),
+                }
             })
         };
         running.affected.keys().any(is_corrected) && !running.affected.keys().any(removes_data)

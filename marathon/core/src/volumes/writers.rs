@@ -83,6 +83,11 @@ impl Marathon {
         })
     }
 
+    /// Whether `spec` asks for several instances although a volume allows only one, as when that was new at first.
+    pub(crate) fn has_too_many_writers(&self, spec: &RunSpec) -> bool {
+        spec.instances > 1 && self.limited_writes(spec).next().is_some()
+    }
+
     /// The strategy by which an update to `target` proceeds, if its definition asks for `wanted`.
     pub(crate) fn strategy_for_volumes(
         &self,
