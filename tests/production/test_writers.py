@@ -16,7 +16,6 @@ FILE = "/var/lib/meros/definition.yaml"
 POSTGRES = {
     "image": "postgres",
     "environment": {"POSTGRES_PASSWORD": "secret"},
-    "volumes": ["data:/var/lib/postgresql/data"],
     "restart": "always",
     "stop_signal": "SIGINT",
 }
@@ -65,9 +64,17 @@ class Writers(Hosts):
             self.assertIn("/shop/cache loses the files in a VOLUME", self.member("app update shop/cache --env A=1 --detach 2>&1"))
             self.start_two_at_once_on_an_empty_volume()
 
+    def mistype_the_image(self, app: str, image: str, token: str) -> None:
+        """The app is in a namespace, so its agent doesn't ask a registry on the host's loopback address."""
+        before = tasks(self.one, app)
+        self.fails(f"app update {app} --image 127.0.0.1:1/{image}", "a task of a namespace can't pull from", token)
+        self.assertEqual(tasks(self.one, app), before)
+        meros(self.one, f"app update {app} --image {image} --env CORRECTED=1 --monitor 0s")
+
     def rename_a_service(self) -> None:
-        def up(service: str, options: str = "") -> None:
-            self.one.run(f"echo '{json.dumps({'services': {service: POSTGRES}, 'volumes': {'data': None}})}' > {FILE}")
+        def up(service: str, options: str = "", volume: str = "data") -> None:
+            project = {"services": {service: POSTGRES | {"volumes": [f"{volume}:/var/lib/postgresql/data"]}}, "volumes": {volume: None}}
+            self.one.run(f"echo '{json.dumps(project)}' > {FILE}")
             self.member(f"compose -p shop/pg -f {FILE} up --monitor 0s {options}")
 
         def sql(service: str, query: str) -> str:
@@ -76,6 +83,8 @@ class Writers(Hosts):
         up("db")
         sql("db", "create table orders as select 42")
         self.assertRaisesRegex(AssertionError, "beside /shop/pg/db, which is no longer in the files", up, "postgres")
+        self.assertRaisesRegex(AssertionError, "would start empty on the new volume", up, "db", volume="renamed")
+        self.mistype_the_image("shop/pg/db", "postgres", self.token)
         volume = f"-v {self.member('volume list -q').strip()}:/var/lib/postgresql/data"
         for line in (
             "app scale shop/pg/db=2",
@@ -154,3 +163,4 @@ class Writers(Hosts):
         meros(one, adopt)
         meros(one, "app scale shop/db=1 --monitor 0s")
         self.shows("exec shop/db cat /data/log", "started\nstarted\n")
+        self.mistype_the_image("shop/db", "busybox", "")

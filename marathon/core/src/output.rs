@@ -81,8 +81,28 @@ pub struct ChangeDone {
     pub plan: Arc<Plan>,
     /// The apps that were put, as they are now, in the order in which they were put.
     pub apps: Vec<PutDone>,
-    /// The apps whose new instances start without the files in the `VOLUME`s of their images.
-    pub losing_image_volumes: Vec<PathId>,
+    /// The files that apps have now, and that their next instances lack.
+    pub empty_starts: Vec<EmptyStart>,
+}
+
+/// Why an app's next instances start without files that it has now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EmptyStart {
+    /// All instances of this app end, and with them the `VOLUME`s of its image.
+    ImageVolume(PathId),
+    /// Its definition names a new volume in the place of one with data.
+    Renamed(RenamedVolume),
+}
+
+/// A mount whose volume has another name in a new definition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RenamedVolume {
+    /// The app or pod with the mount.
+    pub app: PathId,
+    /// The name of the volume with the data.
+    pub from: String,
+    /// The name of the new volume.
+    pub to: String,
 }
 
 /// A created or replaced app.
@@ -162,7 +182,7 @@ impl ChangeDone {
             deployment: plan.id.clone(),
             plan,
             apps: Vec::new(),
-            losing_image_volumes: Vec::new(),
+            empty_starts: Vec::new(),
         }
     }
 }

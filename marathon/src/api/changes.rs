@@ -11,7 +11,7 @@ use http::StatusCode;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::links::{LINKS, links};
-use meros_marathon_core::output::{ChangeDone, ChangeError};
+use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart, RenamedVolume};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_marathon_core::view::View;
@@ -140,13 +140,18 @@ pub(crate) fn deployed(status: StatusCode, done: &ChangeDone) -> Reply {
     warn_of_lost_files(reply.with_header(DEPLOYMENT_ID, done.deployment.as_str()), done)
 }
 
-/// Adds a warning for each app whose update discards what it has written to a `VOLUME` of its image.
+/// Adds a warning for each app whose next instances lack files that it has written.
 pub(super) fn warn_of_lost_files(reply: Reply, done: &ChangeDone) -> Reply {
     let header = http::HeaderName::from_static(meros_proto::versions::WARNING_HEADER);
-    done.losing_image_volumes.iter().take(WARNINGS_MAX).fold(reply, |reply, app| {
-        let warning = format!(
-            "{app} loses the files in a VOLUME of its image with this update; only a volume at that very path keeps them"
-        );
+    done.empty_starts.iter().take(WARNINGS_MAX).fold(reply, |reply, start| {
+        let warning = match start {
+            EmptyStart::ImageVolume(app) => format!(
+                "{app} loses the files in a VOLUME of its image with this change; only a volume at that very path keeps them"
+            ),
+            EmptyStart::Renamed(RenamedVolume { app, from, to }) => {
+                format!("{app} starts empty on the new volume {to}; its files stay in {from}")
+            }
+        };
         reply.with_header(header.clone(), &warning)
     })
 }

@@ -154,6 +154,11 @@ impl<H: Ord + Clone> VolumeFacts<H> {
         self.explain(from, to, name, &facts.identity)
     }
 
+    /// Whether a volume exists, and an agent has created its storage.
+    pub fn has_data(&self, namespace: &str, name: &str) -> bool {
+        self.get(namespace, name).is_some_and(|facts| facts.has_data)
+    }
+
     /// Whether a volume is known to exist neither in this namespace nor in `default`, from where apps are adopted.
     pub fn is_removed(&self, namespace: &str, name: &str) -> bool {
         self.remembers()

@@ -26,6 +26,7 @@ use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::version::Version;
 
+mod empty_starts;
 mod launches;
 mod live;
 mod namespaces;
@@ -332,10 +333,10 @@ impl Marathon {
         let mut plan = Plan::between(&self.root, &draft.root, id, victims, added_groups);
         plan.control.is_direct = draft.is_direct;
         draft.moves.iter().for_each(|(app, _)| plan.include(&draft.root, app));
-        let losing_image_volumes = self.apps_losing_image_volumes(&plan);
+        let empty_starts = self.empty_starts(&plan);
         if draft.dry_run {
             let done = ChangeDone::of(self.root.version, Arc::new(plan));
-            return Ok(ChangeDone { losing_image_volumes, ..done });
+            return Ok(ChangeDone { empty_starts, ..done });
         }
         let mut replaced = self.deployments.conflicting(&plan);
         if !replaced.is_empty() && draft.undoes.is_none() && live::is_all_that_changes(&plan) {
@@ -373,7 +374,7 @@ impl Marathon {
         let done = self.announce_change(now, &draft, &plan, group, out);
         self.start_deployment(now, Arc::clone(&plan), &old, out);
         self.free_space(&plan, &admitted, out);
-        Ok(ChangeDone { losing_image_volumes, ..done })
+        Ok(ChangeDone { empty_starts, ..done })
     }
 
     /// Publishes that `draft` has become the root, and returns the answer for its caller.

@@ -4,9 +4,7 @@ use meros_proto::ids::AgentId;
 
 use super::Draft;
 use crate::apps::RunSpec;
-use crate::deployment::Plan;
 use crate::output::{ChangeError, Violation};
-use crate::path_id::PathId;
 use crate::state::Marathon;
 
 impl Marathon {
@@ -23,6 +21,7 @@ impl Marathon {
                 ("/role", left_behind.map(|why| format!("can't be changed yet: {why}"))),
                 ("/instances", self.second_writer(root, old, new)),
                 ("/", old.and_then(|old| self.other_volume_in_update(old, new))),
+                ("/", old.and_then(|old| self.renamed_database(old, new))),
                 ("/constraints", old.and_then(|old| self.excluded_home(old, new))),
             ];
             if let Some((path, why)) = faults.into_iter().find_map(|(path, why)| Some((path, why?)))
@@ -57,15 +56,5 @@ impl Marathon {
                 )
             })
         })
-    }
-
-    /// The apps whose instances `plan` replaces, and which have files in a `VOLUME` of their image.
-    pub(super) fn apps_losing_image_volumes(&self, plan: &Plan) -> Vec<PathId> {
-        let replaced = plan.affected.iter().filter(|(_, change)| {
-            let both = change.before.as_ref().zip(change.after.as_ref());
-            both.is_some_and(|(before, after)| before.revision() != after.revision())
-        });
-        let has_some = |app: &&PathId| self.instances.of(app).any(|it| it.image_home.is_some());
-        replaced.map(|(app, _)| app).filter(has_some).cloned().collect()
     }
 }

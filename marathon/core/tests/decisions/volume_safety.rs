@@ -5,7 +5,7 @@ use std::time::Duration;
 use meros_marathon_core::apps::{KillSelection, Ordered, RunSpec, UpgradeStrategy};
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::instances::{Goal, InstanceId};
-use meros_marathon_core::output::{ChangeDone, ChangeError};
+use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart, RenamedVolume};
 use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Object};
@@ -110,6 +110,18 @@ fn a_second_writer_is_refused_and_one_from_before_the_limit_runs_until_it_ends()
     put_volume(&mut world, DATA, json!({"mode": "shared"}));
     world.run_for(MINUTE);
     assert_eq!(world.running("/db").len(), 2);
+}
+
+#[test]
+fn a_new_database_with_two_instances_is_scaled_back_without_force() {
+    let mut world = cluster(ClusterVersion::LATEST);
+    world.put(with_volumes("/db", 2, &["data"])).unwrap();
+    put_volume(&mut world, DATA, json!({"database": "Redis"}));
+    assert_eq!(most_tasks(&mut world), 1);
+    let running = task_of(&world.running("/db")[0]);
+    world.change(scale("/db", 1), false).unwrap();
+    world.run_until_deployed();
+    assert_eq!(task_of(&world.only("/db")), running);
 }
 
 #[test]
@@ -268,11 +280,36 @@ fn every_way_to_fewer_instances_keeps_the_persistent_volumes_that_scaling_keeps(
 #[test]
 fn a_change_names_the_apps_that_lose_the_volumes_of_their_images() {
     let mut world = cluster(ClusterVersion::LATEST);
-    for (name, expected) in [("/with-volume", vec![id("/with-volume")]), ("/plain", Vec::new())] {
+    for (name, expected) in [
+        ("/with-volume", vec![EmptyStart::ImageVolume(id("/with-volume"))]),
+        ("/plain", Vec::new()),
+    ] {
         let spec = RunSpec { container: docker(Vec::new()), ..app(name, 1) };
         world.deploy(std::slice::from_ref(&spec));
-        assert_eq!(world.change(scale(name, 2), false).unwrap().losing_image_volumes, []);
+        assert_eq!(world.change(scale(name, 2), false).unwrap().empty_starts, []);
         world.run_until_deployed();
-        assert_eq!(world.put(changed(spec, 1)).unwrap().losing_image_volumes, expected);
+        assert_eq!(world.put(changed(spec, 1)).unwrap().empty_starts, expected);
+        world.run_until_deployed();
+        assert_eq!(world.change(scale(name, 0), false).unwrap().empty_starts, expected);
     }
+}
+
+#[test]
+fn another_name_for_a_volume_is_warned_of_and_refused_for_a_database_until_that_volume_exists() {
+    let named = |name| {
+        let mut spec = with_volumes("/db", 1, &[name]);
+        spec.container.as_mut().unwrap().volumes[0].container_path = "/data".into();
+        spec
+    };
+    let mut world = cluster(ClusterVersion::LATEST);
+    put_volume(&mut world, DATA, json!({"database": "Redis"}));
+    world.deploy(&[named("data")]);
+    let refused = refusal(world.put(named("second")));
+    assert!(refused.ends_with("`meros volume create second --namespace default`"), "{refused}");
+
+    put_volume(&mut world, ("default", "second"), json!({}));
+    assert_eq!(world.put(named("second")).unwrap().empty_starts, []);
+    world.run_until_deployed();
+    let renamed = RenamedVolume { app: id("/db"), from: "second".into(), to: "third".into() };
+    assert_eq!(world.put(named("third")).unwrap().empty_starts, [EmptyStart::Renamed(renamed)]);
 }
