@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_objects::kinds::volume::{
-    Cause, Discarded, DiskCopy, Home, Ledger, Named, Report, Status, TRASH_SECONDS,
+    Cause, Discarded, DiskCopy, Home, Ledger, Named, Report, Status, TRASH_SECONDS, Writer,
+    WriterReport,
 };
 use meros_proto::time::Timestamp;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use super::app::App;
 use super::user::{Breach, DAY, Data, User};
 
 pub(super) const HOSTS: usize = 3;
@@ -26,14 +28,19 @@ pub(super) enum Fault {
     HidesTasks,
     /// The day in the trash begins with the order.
     DayFromOrder,
+    /// An app takes any volume that the name leads to.
+    NoMemory,
+    /// An agent with a claim gives a database's volume to any number of tasks.
+    NoRuleForWriters,
 }
 
 pub(super) struct Cluster {
     fault: Option<Fault>,
     pub(super) chance: StdRng,
     pub(super) ledger: Ledger,
+    pub(super) app: App,
     /// Backups of the masters. A member that lags has such a state too.
-    pub(super) backups: Vec<Ledger>,
+    pub(super) backups: Vec<(Ledger, App)>,
     /// After a loss: the hosts that haven't reported.
     pub(super) absent: BTreeSet<usize>,
     pub(super) hosts: [Host; HOSTS],
@@ -78,7 +85,8 @@ impl Cluster {
             fault,
             chance: StdRng::seed_from_u64(seed),
             ledger: Ledger::default(),
-            backups: vec![Ledger::default()],
+            app: App::default(),
+            backups: vec![Default::default()],
             absent: BTreeSet::new(),
             hosts: Default::default(),
             snapshots: Vec::new(),
@@ -94,6 +102,7 @@ impl Cluster {
         match self.chance.random_range(0..100) {
             0..12 if !self.hosts[host].is_joined => self.join(host),
             12..16 => self.hosts[host].is_joined = false,
+            16..32 if self.hosts[host].task.is_some() => self.start_twin(host)?,
             16..32 => self.start_task(host)?,
             32..40 => self.hosts[host].task = None,
             40..60 => self.follow_duties(host)?,
@@ -120,6 +129,8 @@ impl Cluster {
             self.cancel_move();
             self.choose();
         }
+        self.import_for_adopter(0);
+        self.accept();
         (0..HOSTS).try_for_each(|host| self.start_task(host))?;
         let may_lack_data = self.user.expected == 0 || self.user.is_in_doubt();
         match may_lack_data || self.hosts.iter().any(|host| host.task.is_some()) {
@@ -191,6 +202,13 @@ impl Cluster {
         if has_to_wait || !self.hosts[host].is_joined || self.hosts[host].task.is_some() {
             return Ok(());
         }
+        if self.fault != Some(Fault::NoMemory) && self.app.awaited_volume(&self.ledger).is_some() {
+            return Ok(());
+        }
+        if self.app.is_adopted {
+            // The task creates a volume in its new namespace.
+            return self.user.start(0).map(drop);
+        }
         let status = Status { id: self.new_id(), ..Status::default() };
         let volume = self.ledger.volume.get_or_insert(Named { status, ..Named::default() });
         let (status, Host { folders, task, .. }) = (&mut volume.status, &mut self.hosts[host]);
@@ -213,6 +231,34 @@ impl Cluster {
             let id = &self.ledger.volume.as_ref().expect("it was claimed").status.id;
             let folder = self.hosts[host].folders.get_mut(id).expect("it was found");
             folder.data = self.user.start(folder.data)?;
+            self.app.remember(&self.ledger);
+        }
+        Ok(())
+    }
+
+    /// A second server asks for the database beside the first: the app was scaled, or renamed with another tag.
+    fn start_twin(&mut self, host: usize) -> Result<(), Breach> {
+        let writer = |instance: &str, app: &str, image| Writer {
+            instance: instance.to_owned(),
+            app: app.to_owned(),
+            image: Writer::repository_of(image),
+            ..Writer::default()
+        };
+        let twin = match self.chance.random_bool(0.5) {
+            true => writer("second", "/db", "postgis"),
+            false => writer("second", "/renamed", "docker.io/library/postgres:18"),
+        };
+        let running = writer("first", "/db", "postgres:17");
+        let report = WriterReport::new(Some("PostgreSQL"), &[&running], Some(&twin));
+        let (is_enforced, is_joined) =
+            (self.fault != Some(Fault::NoRuleForWriters), self.hosts[host].is_joined);
+        let Some(status) = self.status().filter(|_| is_joined) else { return Ok(()) };
+        if status.claim(&home(host)).is_err() {
+            return Ok(());
+        }
+        match status.note_writers(&home(host).disk, &report, is_enforced) {
+            Ok(()) => return Err(Breach::SecondWriter(vec![host, host])),
+            Err(conflict) => self.events.push(format!("refused: {conflict}")),
         }
         Ok(())
     }

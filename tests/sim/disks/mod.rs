@@ -1,8 +1,9 @@
-//! One volume through moves, restores from its backups, the trash, and losses of the masters' state.
+//! One volume through moves, restores from its backups, the trash, the adoption of its app, and losses of the masters' state.
 //!
-//! All decisions are those of the real `Ledger`, `Status` and `DiskCopy`. The [`cluster`] models the shells around them,
-//! and leaves out tasks' frameworks, which [`crate::volumes`] has. The [`user`] judges by the data alone.
+//! All decisions are those of the real `Ledger`, `Status`, `DiskCopy` and `VolumeFacts`. The [`cluster`] models the shells
+//! around them, and leaves out placement, which [`crate::volumes`] has. The [`user`] judges by the data alone.
 
+mod app;
 mod cluster;
 mod operator;
 mod user;
@@ -29,7 +30,19 @@ fn no_loss_of_the_masters_starts_a_volume_on_old_data_or_deletes_its_last_copy()
         }
         seen.extend(cluster.events.iter().filter_map(|it| Some(it.split_once(':')?.0.to_owned())));
     }
-    let expected = ["moved", "restored", "reinstated", "chose", "deleted", "withheld", "found"];
+    let expected = [
+        "moved",
+        "restored",
+        "reinstated",
+        "chose",
+        "deleted",
+        "withheld",
+        "found",
+        "adopted",
+        "imported",
+        "accepted",
+        "refused",
+    ];
     let missing = Vec::from_iter(expected.into_iter().filter(|it| !seen.contains(*it)));
     assert!(seeds.end - seeds.start < SEEDS || missing.is_empty(), "no seed has {missing:?}");
 }
@@ -38,9 +51,9 @@ fn no_loss_of_the_masters_starts_a_volume_on_old_data_or_deletes_its_last_copy()
 fn the_user_notices_each_missing_safeguard() {
     let is_noticed = |fault, breach: &Breach| match fault {
         Fault::NoReports => matches!(breach, Breach::WrongStart { found: 1.., .. }),
-        Fault::NoSurvey => matches!(breach, Breach::WrongStart { found: 0, .. }),
+        Fault::NoSurvey | Fault::NoMemory => matches!(breach, Breach::WrongStart { found: 0, .. }),
         Fault::DeletesRemains => matches!(breach, Breach::LastCopyDeleted(_)),
-        Fault::HidesTasks => matches!(breach, Breach::SecondWriter(_)),
+        Fault::HidesTasks | Fault::NoRuleForWriters => matches!(breach, Breach::SecondWriter(_)),
         Fault::DayFromOrder => matches!(breach, Breach::DeletedEarly(_)),
     };
     let mut unnoticed = Vec::new();
@@ -50,6 +63,8 @@ fn the_user_notices_each_missing_safeguard() {
         Fault::DeletesRemains,
         Fault::HidesTasks,
         Fault::DayFromOrder,
+        Fault::NoMemory,
+        Fault::NoRuleForWriters,
     ] {
         let breach_of = |seed| Some((seed, run(&mut Cluster::new(seed, Some(fault))).err()?));
         match (0..10 * SEEDS).filter_map(breach_of).find(|(_, breach)| is_noticed(fault, breach)) {

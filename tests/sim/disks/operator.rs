@@ -1,7 +1,7 @@
 //! The commands of users and operators, and the loss of the masters.
 
 use meros_objects::kinds::volume::{
-    Cause, CopyOrder, Discarded, DiskCopy, Found, Ledger, TRASH_SECONDS,
+    Cause, CopyOrder, Discarded, DiskCopy, Found, Ledger, Named, Status, TRASH_SECONDS,
 };
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -11,7 +11,7 @@ use super::user::Data;
 
 impl Cluster {
     pub(super) fn operate(&mut self, host: usize) {
-        match self.chance.random_range(0..20) {
+        match self.chance.random_range(0..26) {
             0..5 => {
                 let id = self.new_id();
                 // It may be refused.
@@ -22,7 +22,7 @@ impl Cluster {
             5..7 => self.cancel_move(),
             7..10 => {
                 self.events.push(format!("saved: the masters as {}", self.backups.len()));
-                self.backups.push(self.ledger.clone());
+                self.backups.push((self.ledger.clone(), self.app.clone()));
                 self.snapshots.extend((self.user.expected > 0).then_some(self.user.expected));
             }
             10..12 => self.lose_masters(),
@@ -31,7 +31,60 @@ impl Cluster {
             _ if !self.absent.is_empty() => {}
             15 => self.remove(),
             16..18 => self.restore(host),
-            _ => self.use_trash(),
+            18..20 => self.use_trash(),
+            20 => self.adopt(),
+            _ if self.app.is_adopted => self.import_for_adopter(host),
+            _ => self.accept(),
+        }
+    }
+
+    /// `meros namespace create --adopt --partly`. A running task stays.
+    fn adopt(&mut self) {
+        if !self.app.is_adopted && self.current_data().is_some_and(|data| data > 0) {
+            self.app.remember(&self.ledger);
+            self.app.is_adopted = true;
+            self.events.push("adopted: the app".to_owned());
+        }
+    }
+
+    /// Exports the volume, imports it in the app's namespace, and saves the masters. From then on the simulation is
+    /// about the new volume.
+    pub(super) fn import_for_adopter(&mut self, host: usize) {
+        let (data, is_idle) = (self.user.expected, self.hosts.iter().all(|it| it.task.is_none()));
+        if !self.app.is_adopted || !is_idle || self.current_data() != Some(data) {
+            return;
+        }
+        let id = self.new_id();
+        self.events.push(format!("imported: {data} as {id} on {host}"));
+        let status =
+            Status { id: id.clone(), agent: Some(home(host)), generation: 1, ..Status::default() };
+        let copy = DiskCopy { id: id.clone(), history: status.history(), ..DiskCopy::default() };
+        self.hosts.iter_mut().for_each(|it| it.folders.clear());
+        self.hosts[host].folders.insert(id, Folder::of(copy, data));
+        let volume = Some(Named { status, ..Named::default() });
+        self.ledger = Ledger { volume, now: self.ledger.now, ..Ledger::default() };
+        self.app.is_adopted = false;
+        self.backups = vec![(self.ledger.clone(), self.app.clone())];
+    }
+
+    /// `meros volume accept`, if the volume has what the user wants.
+    pub(super) fn accept(&mut self) {
+        if self.app.is_adopted || self.current_data() != Some(self.user.expected) {
+            return;
+        }
+        let Some(replaced) = self.app.awaited_volume(&self.ledger) else { return };
+        self.events.push(format!("accepted: in the place of {replaced}"));
+        let status = Status { id: self.new_id(), ..Status::default() };
+        let volume = self.ledger.volume.get_or_insert(Named { status, ..Named::default() });
+        volume.status.accept_in_place_of(&replaced);
+    }
+
+    /// What an export would show. A missing or new volume is empty.
+    fn current_data(&self) -> Option<Data> {
+        match &self.ledger.volume {
+            Some(volume) if volume.status.trouble().is_some() => None,
+            Some(volume) if volume.status.generation > 0 => self.data_of(&volume.own_copy()),
+            _ => Some(0),
         }
     }
 
@@ -61,7 +114,8 @@ impl Cluster {
         let back = self.chance.random_range(0..self.backups.len().min(4));
         let number = self.backups.len() - 1 - back;
         self.events.push(format!("lost: the masters, back to {number}"));
-        self.ledger = Ledger { now: self.ledger.now, ..self.backups[number].clone() };
+        let (ledger, app) = self.backups[number].clone();
+        (self.ledger, self.app) = (Ledger { now: self.ledger.now, ..ledger }, app);
         // The later ones have orders that this restore takes back.
         self.backups.truncate(number + 1);
         self.absent = (0..HOSTS).collect();
