@@ -15,17 +15,30 @@ use crate::wait::until;
 
 /// Deploys `/web` on all hosts. Returns its tasks, and its virtual address on the first host.
 async fn deploy_web(lan: &Lan) -> (Vec<Value>, SocketAddr) {
+    deploy_web_with(lan, |_| {}).await
+}
+
+/// The same after a change of its definition.
+async fn deploy_web_with(lan: &Lan, change: fn(&mut Value)) -> (Vec<Value>, SocketAddr) {
     let mut app = lan.app(
         "/web",
         lan.hosts.len() as u32,
         json!({"VIP_0": "web:80", "MEROS_PUBLISH": "8000"}),
     );
     app["constraints"] = json!([["hostname", "GROUP_BY", lan.hosts.len().to_string()]]);
+    change(&mut app);
     let tasks = deploy(&lan.marathon.api, &app).await;
     for host in &lan.hosts {
         reaches(None, (host.address, 8_000).into(), &tasks).await;
     }
     (tasks, virtual_address(&lan.hosts[0], "web", 80).await)
+}
+
+/// A task whose last health check under the old leader has timed out would stay withdrawn while its agent is away.
+fn check_only_at_start(app: &mut Value) {
+    app["healthChecks"] = json!([]);
+    app["readinessChecks"] =
+        json!([{"portName": "http", "intervalSeconds": 2, "timeoutSeconds": 1}]);
 }
 
 fn except(tasks: &[Value], host: &Host) -> Vec<Value> {
@@ -110,7 +123,7 @@ async fn the_proxy_loses_no_request_in_planned_changes() {
 #[tokio::test]
 async fn routing_survives_restarts_and_a_master_with_an_incomplete_table() {
     let Some(mut lan) = Lan::start(Plan { agents: 2, ..Plan::default() }).await else { return };
-    let (tasks, address) = deploy_web(&lan).await;
+    let (tasks, address) = deploy_web_with(&lan, check_only_at_start).await;
     let [host, other] = [0, 1].map(|index| lan.hosts[index].clone());
     let both = [&host, &other].map(|it| it.address.to_string());
     resolves_to(&host, "web.marathon.mesos.", RecordType::A, &both).await;
@@ -156,16 +169,19 @@ async fn routing_survives_restarts_and_a_master_with_an_incomplete_table() {
 async fn a_failover_loses_no_request_and_changes_go_on() {
     let plan = Plan { agents: 3, has_standbys: true, agent_flags: KILL_DELAY, ..Plan::default() };
     let Some(mut lan) = Lan::start(plan).await else { return };
-    let (tasks, address) = deploy_web(&lan).await;
+    let (tasks, address) = deploy_web_with(&lan, check_only_at_start).await;
     let host = lan.hosts[0].clone();
     let loads = [
         Load::start(Some(&host), address),
         Load::start(None, (lan.hosts[1].address, 8_000).into()),
     ];
-    lan.agents[2].kill().await;
+    // Balancers avoid the tasks of one silent agent after a few seconds, but keep those of most while they answer.
+    for agent in &mut lan.agents[1..] {
+        agent.kill().await;
+    }
     lan.masters[0].kill().await;
     let leader = lan.leader().await.clone();
-    registered(&leader, 2).await;
+    registered(&leader, 1).await;
     resolves_to(
         &host,
         "_leader._tcp.mesos.",
@@ -173,12 +189,14 @@ async fn a_failover_loses_no_request_and_changes_go_on() {
         &[format!("0 1 {} leader.mesos.", leader.address.port())],
     )
     .await;
-    // A name that no agent watched: the standby kept the tasks of the agent that is still away.
+    // A name that no agent watched: the standby kept the tasks of the agents that are still away.
     let all = Vec::from_iter(lan.hosts.iter().map(|it| it.address.to_string()));
     resolves_to(&host, "web.marathon.slave.mesos.", RecordType::A, &all).await;
     reaches(Some(&host), address, &tasks).await;
 
-    lan.agents[2].start_again(&lan.home).await;
+    for agent in &mut lan.agents[1..] {
+        agent.start_again(&lan.home).await;
+    }
     registered(&leader, 3).await;
     let marathon = &lan.marathon.api;
     let change = json!({"labels": {"version": "2"}, "constraints": []});
