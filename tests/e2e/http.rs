@@ -3,8 +3,10 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use meros_sdk::http::{HeaderMap, HttpClient, Method};
+use meros_sdk::http::{HeaderMap, HttpClient, Limits, Method};
 use serde_json::Value;
+
+use crate::wait::PATIENCE;
 
 /// One role's HTTP API.
 #[derive(Clone)]
@@ -23,7 +25,8 @@ pub(crate) struct Answer {
 
 impl Api {
     pub(crate) fn new(address: SocketAddr) -> Self {
-        Self { http: HttpClient::new(), address }
+        let limits = Limits { answer: PATIENCE, ..Limits::default() };
+        Self { http: HttpClient::with_limits(limits), address }
     }
 
     /// From `http://host:port` or `host:port`.

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 /// Much longer than anything here takes, even on a busy machine that is three times slower.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
-/// The time between two checks of a condition.
-const LOOK_AGAIN: Duration = Duration::from_millis(30);
+/// The pause between two checks of a condition is a tenth of the wait so far, within these bounds. On a busy
+/// machine, constant checks would take the processor from what they wait for.
+const PAUSE_MIN: Duration = Duration::from_millis(30);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Repeats `look` until it succeeds.
 ///
@@ -32,7 +34,7 @@ pub(crate) async fn until_within<T, S: std::fmt::Display>(
             Err(seen) if began.elapsed() > patience => {
                 panic!("waited {patience:?} for {what}, and last saw {seen}")
             }
-            Err(_) => tokio::time::sleep(LOOK_AGAIN).await,
+            Err(_) => tokio::time::sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await,
         }
     }
 }

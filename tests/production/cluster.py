@@ -10,6 +10,7 @@ import ssl
 import subprocess
 import sys
 import time
+import unittest
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -29,12 +30,16 @@ SETUP, READY = "setup", "Ctrl-C stops the roles"
 SERVER = "--foreground --no-agent --master-flag usage-interval=3secs"
 IMAGES = f"--agent-flag containerizers=mesos --agent-flag docker-registry={os.environ['MEROS_TEST_IMAGES']}"
 
+long_test = unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
 
-def wait_for(what: str, check: Callable[[], T | None], patience: float = 60) -> T:
-    deadline = time.monotonic() + patience
+
+def wait_for(what: str, check: Callable[[], T | None], patience: float = 120) -> T:
+    began = time.monotonic()
     while not (result := check()):
-        assert time.monotonic() < deadline, f"waited {patience} s for {what}"
-        time.sleep(0.1)
+        waited = time.monotonic() - began
+        assert waited < patience, f"waited {patience} s for {what}"
+        # Most checks start a process, which takes the processor from what they wait for.
+        time.sleep(min(0.1 + waited / 10, 0.5))
     return result
 
 

@@ -13,7 +13,7 @@ use meros_proto::{ids::ContainerId, v1};
 use tokio::sync::mpsc;
 
 /// Nothing here takes longer, unless it hangs.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) struct Host {
     pub(crate) containers: Containerizer,

@@ -9,10 +9,11 @@ mod stored;
 
 use std::path::Path;
 
-use meros_sdk::http::{HttpClient, Method};
+use meros_sdk::http::Method;
 
 use crate::cluster::Role;
 use crate::home::Home;
+use crate::http::Api;
 use crate::process::Process;
 use crate::wait::until;
 
@@ -64,7 +65,10 @@ impl Input {
         let name = format!("{} {:.90}", self.request, String::from_utf8_lossy(&self.body));
         let meter = Meter::start(role);
         let method = method.parse().expect("a method");
-        let answer = HttpClient::new().request(method, &url, &headers, self.body.clone()).await;
+        let answer = Api::new(role.api.address)
+            .http
+            .request(method, &url, &headers, self.body.clone())
+            .await;
         let answer = answer.unwrap_or_else(|error| panic!("{name}: {error}"));
         let text = answer.text();
         assert_eq!(answer.status.as_u16(), self.status, "{name}: {text:.500}");
