@@ -1,5 +1,6 @@
 // Every page of an empty, a busy and a failing cluster: wide and light, narrow and dark.
-// None has a finding of axe, scrolls sideways, or takes users' text for markup.
+// None has a finding of axe, scrolls sideways, or takes users' text for markup. axe takes most of the time, so without
+// MEROS_TEST_ALL=1 it sees only the failing cluster, which has most on its pages.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -19,6 +20,8 @@ async function checkAll(state, start) {
   const queue = [...start, ...[urls.master, urls.marathon, urls.batch].map((url) => `${url}/ui`)];
   const seen = new Set();
   const problems = [];
+  const usesAxe = state === "failing" || process.env.MEROS_TEST_ALL === "1";
+  if (!usesAxe) console.log(`skipped: only with tests/run --all (axe on the ${state} cluster)`);
   for (const url of queue) {
     const { origin, pathname } = new URL(url);
     const role = Object.keys(urls).find((kind) => urls[kind] === origin);
@@ -32,7 +35,7 @@ async function checkAll(state, start) {
     for (const [width, colorScheme] of /** @type {const} */ ([[1280, "light"], [375, "dark"]])) {
       await page.setViewportSize({ width, height: 720 });
       await page.emulateMedia({ colorScheme });
-      const found = await findings(page);
+      const found = usesAxe ? await findings(page) : [];
       if ((await page.evaluate(() => document.documentElement.scrollWidth)) > width) found.push("scrolls sideways");
       if (await page.locator("marquee, [href^=javascript]").count()) found.push("has users' markup");
       problems.push(...found.map((problem) => `${name} at ${width}: ${problem}`));

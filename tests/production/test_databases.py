@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import sys
-import unittest
 from pathlib import Path
 
-from cluster import IMAGES, MEROS, ROOT, SETUP, join_tokens, wait_for, wait_until_ready
+from cluster import IMAGES, MEROS, ROOT, SETUP, join_tokens, long_test, wait_for, wait_until_ready
 from test_setup import Hosts, eventually, meros
 
 CLIENT = Path(__file__).with_name("database_client.py")
@@ -20,18 +18,20 @@ PATIENCE = 240
 class Databases(Hosts):
     last_error = ""
 
+    # tests/services has a quick test of etcd through kills and an update, and test_volumes one of PostgreSQL.
+    @long_test
     def test_postgres_with_patroni_and_etcd(self):
         self.run_through_faults("postgres", "db", change="PATRONI_LOG_LEVEL=WARNING")
 
-    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    @long_test
     def test_zookeeper(self):
         self.run_through_faults("zookeeper", "zk", change="ZOOKEEPER_HEAP=200m")
 
-    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    @long_test
     def test_etcd(self):
         self.run_through_faults("etcd", "etcd", change="ETCD_SNAPSHOT_COUNT=50000")
 
-    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    @long_test
     def test_a_lost_member_of_etcd_is_replaced(self) -> None:
         # The steps are those of docs/ordered-apps.md.
         self.project, self.service, self.app = "etcd", "etcd", "/etcd/etcd"

@@ -15,7 +15,7 @@ import time
 import unittest
 from pathlib import Path
 
-from cluster import PORT, SETUP, Cluster, kill, wait_for
+from cluster import PORT, SETUP, Cluster, kill, long_test, wait_for
 from hosts import Lan
 from load import REDIS, WEB, Client, Load, deploy
 from visitors import ZONE, Visitors
@@ -224,6 +224,8 @@ class Faults(unittest.TestCase):
         self.recover()
         self.assert_stack_undisturbed()
 
+    # The next test cuts the power of that host too.
+    @long_test
     def test_the_database_returns_with_its_data_after_a_power_failure_of_its_host(self):
         self.database_host.switch_off()
         self.database_host.switch_on()
@@ -238,6 +240,8 @@ class Faults(unittest.TestCase):
             host.switch_on()
         self.recover(rebooted=self.cluster.hosts)
 
+    # The next test drains one agent.
+    @long_test
     def test_draining_every_agent_in_turn_fails_no_request(self):
         # nginx runs once on a host, so its replacements need a host without it.
         self.cluster.meros("app", "scale", WEB, "2")

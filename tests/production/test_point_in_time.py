@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import os
-import unittest
-
-from cluster import IMAGES, MEROS, ROOT, SETUP, wait_for, wait_until_ready
+from cluster import IMAGES, MEROS, ROOT, SETUP, long_test, wait_for, wait_until_ready
 from test_setup import Hosts, meros
 
 BASE_BACKUP = "gosu postgres pgbackrest stanza-create && gosu postgres pgbackrest backup --type full"
 PATIENCE = 240
 
 
-@unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+@long_test
 class PointInTime(Hosts):
     def test_a_dropped_table_comes_back_after_the_loss_of_both_volumes(self) -> None:
         with self.logs_on_failure():

@@ -6,13 +6,11 @@ Each filler stops by itself, and fills only the host's own disk and cgroups.
 from __future__ import annotations
 
 import json
-import os
 import re
 import time
-import unittest
 from types import SimpleNamespace
 
-from cluster import IMAGES, MEROS, SETUP, Json, join_tokens, wait_for, wait_until_ready
+from cluster import IMAGES, MEROS, SETUP, Json, join_tokens, long_test, wait_for, wait_until_ready
 from hosts import Host
 from load import REDIS, REDIS_PORT, RedisWriter, database
 from test_setup import Hosts, eventually, meros, tasks
@@ -54,7 +52,7 @@ class Quotas(Hosts):
             self.assertEqual(tasks(self.one, REDIS), redis)
             self.assert_causes_are_named()
 
-    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    @long_test
     def test_limits_hold_for_tasks_and_volumes_and_quotas_across_hosts(self) -> None:
         with self.logs_on_failure():
             self.set_up_teams([self.two, self.three])

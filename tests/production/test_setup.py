@@ -15,7 +15,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from cluster import MEROS, ROOT, SETUP, join_tokens, kill, wait_for, wait_until_ready
+from cluster import MEROS, ROOT, SETUP, join_tokens, kill, long_test, wait_for, wait_until_ready
 from hosts import Lan
 
 OLD = os.environ.get("MEROS_OLD", MEROS)
@@ -247,6 +247,8 @@ class Setup(Hosts):
             self.assertLess(before, {*tasks(one, "plain"), *tasks(one, "custom")})
             self.assertLess(set(running), set(sleepers(two)))
 
+    # The quick test of a conversion is the one above.
+    @long_test
     def test_masters_with_credential_files_are_converted_one_by_one(self):
         with self.logs_on_failure():
             one, two = self.one, self.two

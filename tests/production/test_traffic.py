@@ -10,11 +10,10 @@ import os
 import shutil
 import subprocess
 import threading
-import unittest
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import MEROS, SETUP, join_tokens, wait_for, wait_until_ready
+from cluster import MEROS, SETUP, join_tokens, long_test, wait_for, wait_until_ready
 from hosts import Host, shell
 from test_setup import OLD, Hosts, eventually, meros, tasks
 
@@ -147,7 +146,7 @@ class Traffic(Hosts):
         (gateway,) = json.loads(meros(self.one, "gateway ls --json"))
         self.assertEqual((gateway["state"], gateway["problems"]), ("active", []))
 
-    @unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
+    @long_test
     def test_an_upgrade_turns_the_tunnel_on_without_a_failed_request_or_a_restart(self) -> None:
         # The agents begin with MEROS_OLD, and the last keeps it until the upgrade is finalized.
         with self.logs_on_failure():

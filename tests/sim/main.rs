@@ -88,7 +88,7 @@ fn random_ordered_apps_keep_their_order_and_run_no_number_twice() {
 #[test]
 fn random_faults_and_moves_keep_each_named_volume_whole_and_on_one_agent() {
     // These runs have apps and jobs, and take the longest.
-    let chosen = seeds::chosen().take(seeds::chosen().count().div_ceil(4));
+    let chosen = seeds::chosen().take(seeds::chosen().count().div_ceil(4).max(5));
     let total = seeds::run_all(chosen.map(|seed| seeds::WITH_VOLUMES + seed % seeds::WITH_JOBS));
     println!("{total}");
     assert!(total.failed.is_empty(), "seeds that failed: {:?}", total.failed);

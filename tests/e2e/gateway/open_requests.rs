@@ -82,9 +82,6 @@ async fn a_long_post_gets_its_answer_during_an_update_a_drain_and_a_scale_down()
 
 #[tokio::test]
 async fn the_wait_for_a_request_outlasts_the_leading_master() {
-    if std::env::var_os("MEROS_TEST_ALL").is_none() {
-        return eprintln!("skipped: only with tests/run --all");
-    }
     let mut site = Site::with_three_masters().await;
     let gateway = site.gateway(loopback_address()).await;
     let file = site.home.write("echo.json", echo(&site.home));

@@ -32,7 +32,7 @@ fn a_reused_address_inherits_no_rights_and_all_views_converge() {
             panic!("MEROS_SIM_SEED_START={} MEROS_SIM_SEEDS=1: {how}", run / RUNS_PER_SEED);
         }
     }
-    if chosen.count() >= 20 {
+    if chosen.count() >= 10 {
         assert!(inherited_by_one > 0, "no host ever judged by a former owner");
     }
 }

@@ -45,9 +45,6 @@ async fn calls_are_repeated_after_timeouts_and_one_that_hangs_delays_only_its_ta
 
 #[tokio::test]
 async fn a_call_without_any_answer_is_repeated_after_its_deadline() {
-    if std::env::var_os("MEROS_TEST_ALL").is_none() {
-        return eprintln!("skipped: only with tests/run --all");
-    }
     let Some(mut site) = Site::start(&["a"], &[]).await else { return };
     site.add_agent(1, &[]).await;
     let mut scheduler = site.scheduler().await;
