@@ -20,7 +20,7 @@ from test_setup import OLD, Hosts, eventually, meros, tasks
 IMAGES = os.environ["MEROS_TEST_IMAGES"]
 OPTIONS = f"--foreground --agent-flag docker-registry={IMAGES}"
 SECRET = "TOPSECRET"
-CURL = "curl --noproxy '*' --silent --fail --max-time 20"
+CURL = "curl --noproxy '*' --silent --show-error --fail --max-time 20"
 CLOSE_WAIT = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait"
 # Clients outside the cluster are at this address, and their own requests are in clear.
 BETWEEN_HOSTS = "ip and not host 10.0.0.100 and not portrange 5050-5059"
@@ -46,7 +46,9 @@ def member(name: str, host: Host, labels: dict[str, str], **keys: object) -> dic
     definition = app(name, host, networks=[{"mode": "container", "name": "default"}], **keys)
     definition["container"]["portMappings"] = [{"containerPort": 80, "hostPort": 0, "name": "http", "labels": labels}]
     check = {"path": f"/{SECRET}", "intervalSeconds": 2, "timeoutSeconds": 1}
-    definition["healthChecks"] = [{"protocol": "HTTP", "delaySeconds": 0, "maxConsecutiveFailures": 0, **check}]
+    # One late answer would withdraw the only instance, and WireGuard repeats a handshake only after 5 s.
+    patient = check | {"intervalSeconds": 11, "timeoutSeconds": 10}
+    definition["healthChecks"] = [{"protocol": "HTTP", "delaySeconds": 1, "maxConsecutiveFailures": 0, **patient}]
     definition["readinessChecks"] = [{"portName": "http", **check}]
     return definition
 

@@ -15,7 +15,13 @@ use crate::wait::until;
 
 /// Deploys `/web` on all hosts. Returns its tasks, and its virtual address on the first host.
 async fn deploy_web(lan: &Lan) -> (Vec<Value>, SocketAddr) {
-    deploy_web_with(lan, |_| {}).await
+    // A late answer on a busy machine would withdraw a task, which may be the only one.
+    let patient = |app: &mut Value| {
+        let check = &mut app["healthChecks"][0];
+        (check["intervalSeconds"], check["timeoutSeconds"]) = (4.into(), 3.into());
+        check["delaySeconds"] = 1.into();
+    };
+    deploy_web_with(lan, patient).await
 }
 
 /// The same after a change of its definition.
