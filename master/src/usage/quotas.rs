@@ -276,7 +276,7 @@ impl Quotas {
                 format!("the namespace uses {disk:.0} MiB of disk, and its quota is {quota} MiB");
             if trash_excess > 0.0 {
                 detail += &format!(
-                    "; {trash_excess:.0} MiB are in the trash: see `meros volume rm --purge`"
+                    "; {trash_excess:.0} of the {trash_mib:.0} MiB in its trash count: see `meros volume rm --purge`"
                 );
             }
             self.add_excess(name.to_owned(), name, &detail, "its tasks end when they write more");
@@ -442,8 +442,10 @@ mod tests {
         ] {
             let quotas = survey(true, trash);
             assert_eq!(quotas.policy_of("a").namespaces["blog"].disk_elsewhere_mib, 270.0 + excess);
-            let is_named =
-                quotas.problems.iter().any(|it| it.detail.contains("300 MiB are in the trash"));
+            let is_named = quotas
+                .problems
+                .iter()
+                .any(|it| it.detail.contains("300 of the 800 MiB in its trash"));
             assert_eq!(is_named, excess > 0.0);
         }
     }
