@@ -85,24 +85,18 @@ pub struct ChangeDone {
     pub empty_starts: Vec<EmptyStart>,
 }
 
-/// Why an app's next instances start without files that it has now.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Why an app's next instances may start without files that it has now.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the fields are the app or pod, and names of volumes")]
 pub enum EmptyStart {
-    /// All instances of this app end, and with them the `VOLUME`s of its image.
-    ImageVolume(PathId),
-    /// Its definition names a new volume in the place of one with data.
-    Renamed(RenamedVolume),
-}
-
-/// A mount whose volume has another name in a new definition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RenamedVolume {
-    /// The app or pod with the mount.
-    pub app: PathId,
-    /// The name of the volume with the data.
-    pub from: String,
-    /// The name of the new volume.
-    pub to: String,
+    /// All its instances end, and with them the `VOLUME`s of its image.
+    ImageVolume { app: PathId },
+    /// A volume that doesn't exist takes the place of one with data.
+    NewVolume { app: PathId, from: String, to: String },
+    /// It no longer writes to a database's volume.
+    LeftDatabase { app: PathId, volume: String },
+    /// It has a database's volume at another path, or looks for the files at another.
+    MovedDatabase { app: PathId, volume: String },
 }
 
 /// A created or replaced app.

@@ -11,7 +11,7 @@ use http::StatusCode;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::links::{LINKS, links};
-use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart, RenamedVolume};
+use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_marathon_core::view::View;
@@ -145,10 +145,14 @@ pub(super) fn warn_of_lost_files(reply: Reply, done: &ChangeDone) -> Reply {
     let header = http::HeaderName::from_static(meros_proto::versions::WARNING_HEADER);
     done.empty_starts.iter().take(WARNINGS_MAX).fold(reply, |reply, start| {
         let warning = match start {
-            EmptyStart::ImageVolume(app) => format!(
+            EmptyStart::ImageVolume { app } => format!(
                 "{app} loses the files in a VOLUME of its image with this change; only a volume at that very path keeps them"
             ),
-            EmptyStart::Renamed(RenamedVolume { app, from, to }) => {
+            EmptyStart::LeftDatabase { app, volume } => format!("{app} goes on without its database, which stays in the volume {volume}"),
+            EmptyStart::MovedDatabase { app, volume } => format!(
+                "{app} gets another path for its database in the volume {volume}, and starts empty if it doesn't find it there; `meros app rollback {app}` goes back"
+            ),
+            EmptyStart::NewVolume { app, from, to } => {
                 format!("{app} starts empty on the new volume {to}; its files stay in {from}")
             }
         };

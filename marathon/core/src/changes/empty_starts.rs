@@ -1,9 +1,21 @@
 //! Finds the changes after which an app starts without files that it has now.
 
-use crate::apps::{RunSpec, VolumeSource};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::apps::RunSpec;
 use crate::deployment::Plan;
-use crate::output::{EmptyStart, RenamedVolume};
+use crate::output::EmptyStart;
 use crate::state::Marathon;
+
+/// The variables that tell a database where in its volume its files are.
+const DATA_DIRECTORIES: [&str; 2] = ["PGDATA", "ETCD_DATA_DIR"];
+
+/// A writable mount of one instance.
+#[derive(PartialEq)]
+struct Mount<'a> {
+    path: &'a str,
+    volume: String,
+}
 
 impl Marathon {
     /// What the caller of `plan` is warned of.
@@ -13,18 +25,18 @@ impl Marathon {
             let (Some(old), Some(new)) = (&change.before, &change.after) else { continue };
             let ends_all = old.revision() != new.revision() || new.instances == 0;
             if ends_all && self.instances.of(app).any(|it| it.image_home.is_some()) {
-                found.push(EmptyStart::ImageVolume(app.clone()));
+                found.push(EmptyStart::ImageVolume { app: app.clone() });
             }
-            found.extend(self.renamed_volumes(old, new).into_iter().map(EmptyStart::Renamed));
+            found.extend(self.lost_mounts(old, new));
         }
         found
     }
 
     /// Why `new` is refused: a database on an empty volume looks healthy, and takes writes that belong to the old one.
     pub(super) fn renamed_database(&self, old: &RunSpec, new: &RunSpec) -> Option<String> {
-        let namespace = self.namespace_of(new);
-        self.renamed_volumes(old, new).into_iter().find_map(|RenamedVolume { app, from, to }| {
-            let database = self.volume_facts.limit(self.namespace_of(old), &from)?.database.as_ref()?;
+        self.lost_mounts(old, new).into_iter().find_map(|start| {
+            let EmptyStart::NewVolume { app, from, to } = start else { return None };
+            let (database, namespace) = (self.database_in(old, &from)?, self.namespace_of(new));
             Some(format!(
                 "{app} would start empty on the new volume {to}, and its database ({database}) is in {from}. Keep the \
                  old name, or copy the data with `meros volume export` and `import`. To start empty, first run \
@@ -33,39 +45,79 @@ impl Marathon {
         })
     }
 
-    /// The volumes with data at whose paths `new` has one that doesn't exist. Of an ordered app, those of number 0.
-    fn renamed_volumes(&self, old: &RunSpec, new: &RunSpec) -> Vec<RenamedVolume> {
-        let (before, after) = (mounts(old), mounts(new));
-        let dropped =
-            before.iter().filter(|mount| after.iter().all(|it| it.volume != mount.volume));
-        let renamed = dropped.filter_map(|mount| {
-            let (from, to) =
-                (&mount.volume, &after.iter().find(|it| it.path == mount.path)?.volume);
-            let is_empty = self.volume_facts.has_data(self.namespace_of(old), from)
-                && self.objects.table().volume(self.namespace_of(new), to).is_none();
-            is_empty.then(|| RenamedVolume {
-                app: new.id.clone(),
-                from: from.clone(),
-                to: to.clone(),
-            })
-        });
-        renamed.collect()
-    }
-}
-
-struct Mount<'a> {
-    /// In a pod, the name by which its containers mount the volume.
-    path: &'a str,
-    volume: String,
-}
-
-fn mounts(spec: &RunSpec) -> Vec<Mount<'_>> {
-    let (mut all, first_number) = (Vec::new(), spec.ordered.is_some().then_some(0));
-    for own in spec.volumes() {
-        if let VolumeSource::Named(named) = &own.source {
-            let path = own.container_path.trim_end_matches('/');
-            all.push(Mount { path, volume: named.name_for(first_number) });
+    /// Compares `new` with the definition that it replaces, and with those that still run, as after a failed update.
+    fn lost_mounts(&self, old: &RunSpec, new: &RunSpec) -> BTreeSet<EmptyStart> {
+        let mut found = BTreeSet::new();
+        if old.revision() == new.revision() {
+            return found;
         }
+        let running = self.instances.of(&old.id).filter(|it| it.task.is_some()).map(|it| &*it.spec);
+        let earlier = running.chain([old]).filter(|spec| spec.has_named_volumes());
+        for earlier in
+            BTreeMap::from_iter(earlier.map(|spec| (spec.revision(), spec))).into_values()
+        {
+            for number in self.numbers_with_data(earlier) {
+                found.extend(self.lost_mounts_of(number, earlier, new));
+            }
+        }
+        found
     }
-    all
+
+    /// `None` stands for the instances of an app that isn't ordered. A suspended app has its numbers' volumes too.
+    fn numbers_with_data(&self, spec: &RunSpec) -> Vec<Option<u32>> {
+        if spec.ordered.is_none() {
+            return vec![None];
+        }
+        let has_data = |number: &u32| {
+            let mut own = spec.named_volumes().filter(|volume| !volume.shared);
+            own.any(|it| {
+                self.volume_facts.has_data(self.namespace_of(spec), &it.name_for(Some(*number)))
+            })
+        };
+        std::iter::once(0).chain((1..).take_while(has_data)).map(Some).collect()
+    }
+
+    fn lost_mounts_of(&self, number: Option<u32>, old: &RunSpec, new: &RunSpec) -> Vec<EmptyStart> {
+        let (before, after) = (mounts(old, number), mounts(new, number));
+        let has_volume =
+            |all: &[Mount<'_>], mount: &Mount<'_>| all.iter().any(|it| it.volume == mount.volume);
+        let is_new = |mount: &&Mount<'_>| {
+            !has_volume(&before, mount)
+                && self.objects.table().volume(self.namespace_of(new), &mount.volume).is_none()
+        };
+        let looks_elsewhere =
+            DATA_DIRECTORIES.iter().any(|name| old.env.get(*name) != new.env.get(*name));
+        let with_data = before
+            .iter()
+            .filter(|it| self.volume_facts.has_data(self.namespace_of(old), &it.volume));
+        let lost = with_data.filter_map(|mount| {
+            let (app, volume) = (new.id.clone(), mount.volume.clone());
+            let is_database = self.database_in(old, &volume).is_some();
+            if has_volume(&after, mount) {
+                let has_moved = looks_elsewhere || !after.contains(mount);
+                return (is_database && has_moved)
+                    .then_some(EmptyStart::MovedDatabase { app, volume });
+            }
+            // A database's next release may have another path, as postgres:18 does.
+            match after.iter().filter(is_new).find(|next| is_database || next.path == mount.path) {
+                Some(next) => {
+                    Some(EmptyStart::NewVolume { app, from: volume, to: next.volume.clone() })
+                }
+                None => is_database.then_some(EmptyStart::LeftDatabase { app, volume }),
+            }
+        });
+        lost.collect()
+    }
+
+    fn database_in(&self, spec: &RunSpec, volume: &str) -> Option<&str> {
+        self.volume_facts.limit(self.namespace_of(spec), volume)?.database.as_deref()
+    }
+}
+
+fn mounts(spec: &RunSpec, number: Option<u32>) -> Vec<Mount<'_>> {
+    let all = spec.writes().into_iter().map(|write| Mount {
+        path: write.path.trim_end_matches('/'),
+        volume: write.volume.name_for(number),
+    });
+    all.collect()
 }

@@ -16,10 +16,10 @@ const STOP_FIRST: UpgradeStrategy =
     UpgradeStrategy { minimum_health_capacity: 0.0, maximum_over_capacity: 0.0 };
 
 /// A writable mount of a named volume.
-struct Write<'a> {
-    volume: &'a NamedVolume,
+pub(crate) struct Write<'a> {
+    pub(crate) volume: &'a NamedVolume,
     image: Option<&'a str>,
-    path: &'a str,
+    pub(crate) path: &'a str,
 }
 
 impl Write<'_> {
@@ -36,7 +36,7 @@ impl Write<'_> {
 }
 
 impl RunSpec {
-    fn writes(&self) -> Vec<Write<'_>> {
+    pub(crate) fn writes(&self) -> Vec<Write<'_>> {
         fn image(spec: &RunSpec) -> Option<&str> {
             spec.container.as_ref()?.image()
         }

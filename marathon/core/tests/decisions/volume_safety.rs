@@ -5,7 +5,7 @@ use std::time::Duration;
 use meros_marathon_core::apps::{KillSelection, Ordered, RunSpec, UpgradeStrategy};
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::instances::{Goal, InstanceId};
-use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart, RenamedVolume};
+use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart};
 use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Object};
@@ -281,7 +281,7 @@ fn every_way_to_fewer_instances_keeps_the_persistent_volumes_that_scaling_keeps(
 fn a_change_names_the_apps_that_lose_the_volumes_of_their_images() {
     let mut world = cluster(ClusterVersion::LATEST);
     for (name, expected) in [
-        ("/with-volume", vec![EmptyStart::ImageVolume(id("/with-volume"))]),
+        ("/with-volume", vec![EmptyStart::ImageVolume { app: id("/with-volume") }]),
         ("/plain", Vec::new()),
     ] {
         let spec = RunSpec { container: docker(Vec::new()), ..app(name, 1) };
@@ -294,22 +294,57 @@ fn a_change_names_the_apps_that_lose_the_volumes_of_their_images() {
     }
 }
 
-#[test]
-fn another_name_for_a_volume_is_warned_of_and_refused_for_a_database_until_that_volume_exists() {
-    let named = |name| {
-        let mut spec = with_volumes("/db", 1, &[name]);
-        spec.container.as_mut().unwrap().volumes[0].container_path = "/data".into();
-        spec
-    };
-    let mut world = cluster(ClusterVersion::LATEST);
-    put_volume(&mut world, DATA, json!({"database": "Redis"}));
-    world.deploy(&[named("data")]);
-    let refused = refusal(world.put(named("second")));
-    assert!(refused.ends_with("`meros volume create second --namespace default`"), "{refused}");
+fn mounting(name: &str, path: &str) -> RunSpec {
+    let mut spec = with_volumes("/db", 1, &[name]);
+    spec.container.as_mut().unwrap().volumes[0].container_path = path.into();
+    spec
+}
 
-    put_volume(&mut world, ("default", "second"), json!({}));
-    assert_eq!(world.put(named("second")).unwrap().empty_starts, []);
-    world.run_until_deployed();
-    let renamed = RenamedVolume { app: id("/db"), from: "second".into(), to: "third".into() };
-    assert_eq!(world.put(named("third")).unwrap().empty_starts, [EmptyStart::Renamed(renamed)]);
+#[test]
+fn each_change_that_hides_data_from_its_app_is_warned_of_or_refused() {
+    let left = EmptyStart::LeftDatabase { app: id("/db"), volume: "data".into() };
+    let moved = EmptyStart::MovedDatabase { app: id("/db"), volume: "data".into() };
+    let renamed = EmptyStart::NewVolume { app: id("/db"), from: "data".into(), to: "new".into() };
+    let (first, redis) = (mounting("data", "/data"), Some("Redis"));
+    let env = [("PGDATA".into(), "/data/below".into())].into();
+    for (database, next, warnings) in [
+        (redis, changed(mounting("data", "/data/"), 1), Some(vec![])),
+        (redis, mounting("new", "/data"), None),
+        (redis, mounting("new", "/other"), None),
+        (redis, mounting("existing", "/data"), Some(vec![left.clone()])),
+        (redis, with_volumes("/db", 1, &[]), Some(vec![left])),
+        (redis, mounting("data", "/other"), Some(vec![moved.clone()])),
+        (redis, RunSpec { env, ..first.clone() }, Some(vec![moved])),
+        (None, mounting("new", "/data"), Some(vec![renamed])),
+        (None, mounting("existing", "/data"), Some(vec![])),
+        (None, mounting("data", "/other"), Some(vec![])),
+    ] {
+        let mut world = cluster(ClusterVersion::LATEST);
+        put_volume(&mut world, DATA, json!({"database": database}));
+        put_volume(&mut world, ("default", "existing"), json!({}));
+        world.deploy(std::slice::from_ref(&first));
+        let result = world.put(next);
+        match warnings {
+            Some(warnings) => assert_eq!(result.unwrap().empty_starts, warnings),
+            None => assert!(refusal(result).contains("volume create new --namespace default")),
+        }
+    }
+}
+
+#[test]
+fn a_renamed_database_is_refused_for_each_number_and_after_an_update_that_never_ran() {
+    let mut world = cluster(ClusterVersion::LATEST);
+    for name in ["data", "data-0", "data-1", "new-0"] {
+        put_volume(&mut world, ("default", name), json!({"database": "Redis"}));
+    }
+    let ordered = |name| RunSpec {
+        ordered: Some(Ordered::default()),
+        ..with_volumes("/ordered", 0, &[name])
+    };
+    world.deploy(&[ordered("data"), mounting("data", "/data")]);
+    assert!(refusal(world.put(ordered("new"))).contains("volume create new-1 "));
+
+    world.put(RunSpec { upgrade: START_FIRST, ..app("/db", 1) }).unwrap();
+    let forced = world.change(crate::world::put(mounting("new", "/data")), true);
+    assert!(refusal(forced).contains("volume create new "));
 }
