@@ -1,11 +1,12 @@
 //! Keeps `up` from starting a service on a volume that a service which has left the files still writes to. That is
-//! usually the same service under its old name.
+//! usually the same service under its old name. If its volume was renamed too, the user is warned.
 
 use meros_draft::json::{items, text};
 use meros_draft::named_volumes;
 use serde_json::Value;
 
 use crate::failure::Failure;
+use crate::output::terminal::escape;
 
 /// `orphans` have left the files and stay. `running` are the project's apps and jobs, and `wanted` its definitions.
 pub(super) fn check_volumes<'a>(
@@ -30,6 +31,19 @@ pub(super) fn check_volumes<'a>(
         }
     }
     Ok(())
+}
+
+/// Names the volumes that only the services which are `going` write to. The others are `staying`, or new.
+pub(super) fn warn_of_left_volumes<'a>(going: &[&Value], staying: impl Iterator<Item = &'a Value>) {
+    let kept = Vec::from_iter(staying.flat_map(written_volumes));
+    for service in going {
+        for volume in written_volumes(service).iter().filter(|name| !kept.contains(name)) {
+            let (id, volume) = (escape(text(&service["id"])), escape(volume));
+            errln!(
+                "warning: the data of {id} stays in the volume {volume}, which no service takes over"
+            );
+        }
+    }
 }
 
 /// The names of the volumes that an app or a job has writable: the cluster's, and Docker's own.

@@ -226,7 +226,11 @@ fn removals<'a>(
     let (going, orphans): (Vec<_>, Vec<_>) = unwanted
         .partition(|member| prune || selected.contains(service_of(member).unwrap_or_default()));
     let (apps, jobs) = (stack.definitions(), stack.jobs.iter().map(|job| &job.definition));
-    super::orphans::check_volumes(&orphans, &members, items(&apps).chain(jobs))?;
+    super::orphans::check_volumes(&orphans, &members, items(&apps).chain(jobs.clone()))?;
+    let unchanged =
+        members.iter().copied().filter(|it| !is_wanted(stack, it) && !going.contains(it));
+    let staying = items(&apps).chain(jobs).chain(unchanged);
+    super::orphans::warn_of_left_volumes(&going, staying);
     for orphan in orphans {
         errln!("warning: {} is no longer in the files; --prune removes it", text(&orphan["id"]));
     }
