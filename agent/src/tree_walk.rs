@@ -2,6 +2,7 @@
 //! disappears or can't be read.
 
 use std::ffi::OsStr;
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +14,13 @@ pub(crate) struct TreeWalk {
     unread: Vec<Listed>,
 }
 
+/// A file or a directory, which has this name in the open `folder`.
+pub(crate) struct Entry<'a> {
+    pub(crate) folder: &'a OwnedFd,
+    pub(crate) name: &'a OsStr,
+    pub(crate) stat: Stat,
+}
+
 /// A directory as its parent has listed it.
 #[derive(Debug)]
 struct Listed {
@@ -22,7 +30,12 @@ struct Listed {
 
 impl TreeWalk {
     /// Reads whole directories until it has seen so many entries. A finished walk begins anew at `root`. Blocks.
-    pub(crate) fn step(&mut self, root: &Path, entries_max: usize, mut visit: impl FnMut(&Stat)) {
+    pub(crate) fn step(
+        &mut self,
+        root: &Path,
+        entries_max: usize,
+        mut visit: impl FnMut(Entry<'_>),
+    ) {
         if self.is_finished() {
             self.unread.extend(lstat(root).map(|found| Listed::new(root.to_owned(), &found)));
         }
@@ -33,7 +46,7 @@ impl TreeWalk {
             // A task may have replaced a parent by a link to the host's files.
             let is_same = |opened: &Stat| (opened.st_dev, opened.st_ino) == listed.device_and_inode;
             let Some(opened) = fstat(&folder).ok().filter(is_same) else { continue };
-            visit(&opened);
+            visit(Entry { folder: &folder, name: OsStr::new("."), stat: opened });
             for entry in Dir::read_from(&folder).into_iter().flatten().map_while(Result::ok) {
                 let name = OsStr::from_bytes(entry.file_name().to_bytes());
                 if name == "." || name == ".." {
@@ -45,7 +58,7 @@ impl TreeWalk {
                     FileType::Directory => {
                         self.unread.push(Listed::new(listed.path.join(name), &found));
                     }
-                    _ => visit(&found),
+                    _ => visit(Entry { folder: &folder, name, stat: found }),
                 }
             }
         }

@@ -8,7 +8,7 @@ import os
 import re
 import shutil
 
-from cluster import MEROS, SETUP, kill, wait_for, wait_until_ready
+from cluster import MEROS, SETUP, join_tokens, kill, wait_for, wait_until_ready
 from test_setup import Hosts, eventually, meros, tasks
 
 IMAGES = os.environ["MEROS_TEST_IMAGES"]
@@ -72,10 +72,10 @@ class Writers(Hosts):
         meros(self.one, f"app update {app} --image {image} --env CORRECTED=1 --monitor 0s")
 
     def rename_a_service(self) -> None:
-        def up(service: str, options: str = "", volume: str = "data") -> None:
+        def up(service: str, options: str = "", volume: str = "data") -> str:
             project = {"services": {service: POSTGRES | {"volumes": [f"{volume}:/var/lib/postgresql/data"]}}, "volumes": {volume: None}}
             self.one.run(f"echo '{json.dumps(project)}' > {FILE}")
-            self.member(f"compose -p shop/pg -f {FILE} up --monitor 0s {options}")
+            return self.member(f"compose -p shop/pg -f {FILE} up --monitor 0s {options}")
 
         def sql(service: str, query: str) -> str:
             return eventually(self.one, f"{MEROS} exec shop/pg/{service} -- psql postgres://postgres:secret@127.0.0.1 -Atc '{query}'")
@@ -93,8 +93,9 @@ class Writers(Hosts):
         ):
             self.fails(line, "a database (PostgreSQL), and /shop/pg/db writes to it", self.token)
         self.assertIn("PG_VERSION", self.member(f"job run --name shop.look {volume}:ro --image postgres -- ls /var/lib/postgresql/data"))
-        up("postgres", "--prune")
+        self.assertNotIn("takes over", up("postgres", "--prune 2>&1"))
         self.assertEqual(sql("postgres", "table orders").strip(), "42")
+        self.assertIn("which no service takes over", up("db", "--prune --dry-run 2>&1", volume="renamed"))
 
     def start_two_at_once_on_an_empty_volume(self) -> None:
         self.member(f"app run --name shop/twins --replicas 2 -v twins:/data --detach {QUICK} busybox sh -c '{FAKE_DATABASE}'")
@@ -117,6 +118,7 @@ class Writers(Hosts):
             self.keep_one_writer_through_an_agents_restart()
             self.wait_for_a_removed_volume()
             self.adopt_an_app_and_a_job()
+            self.move_to_a_host_without_docker_and_back()
 
     def keep_one_writer_through_an_agents_restart(self) -> None:
         one, job = self.one, "job run -v solo:/data --image busybox -- true"
@@ -164,3 +166,17 @@ class Writers(Hosts):
         meros(one, "app scale shop/db=1 --monitor 0s")
         self.shows("exec shop/db cat /data/log", "started\nstarted\n")
         self.mistype_the_image("shop/db", "busybox", "")
+
+    def move_to_a_host_without_docker_and_back(self) -> None:
+        one, two = self.one, self.two
+        meros(one, f"app run --name shop/cache -v cache:/data --user redis {QUICK} redis")
+        flags = f"--agent-flag containerizers=mesos --agent-flag docker-registry={IMAGES} --agent-flag userns-remap=200000"
+        two.start(SETUP, f"{MEROS} join {join_tokens(one.log(SETUP))[0]} --foreground {flags}")
+        wait_until_ready(two)
+        redis = f"{MEROS} exec shop/cache redis-cli"
+        for count, host in enumerate((one, two, one), start=1):
+            if count > 1:
+                meros(one, f"volume move cache --namespace shop --to {host.address}")
+            eventually(one, f"{redis} ping | grep PONG")
+            self.assertEqual(list(tasks(one, "shop/cache").values()), [host.address])
+            self.assertEqual(one.run(f"{redis} incr starts; {redis} save").split(), [str(count), "OK"])

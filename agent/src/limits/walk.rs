@@ -6,7 +6,7 @@ use std::path::Path;
 use meros_agent_core::limits::disk::Size;
 use rustix::fs::FileType;
 
-use crate::tree_walk::TreeWalk;
+use crate::tree_walk::{Entry, TreeWalk};
 
 /// stat(2) counts in these, whatever the file system's blocks are.
 const BLOCK_BYTES: u64 = 512;
@@ -24,7 +24,7 @@ impl Walk {
     /// Reads whole directories until it has seen so many entries. Returns the size if it has finished; the next step
     /// then begins anew. Blocks.
     pub(crate) fn step(&mut self, root: &Path, entries_max: usize) -> Option<Size> {
-        self.tree.step(root, entries_max, |found| {
+        self.tree.step(root, entries_max, |Entry { stat: found, .. }| {
             let has_one_name = found.st_nlink == 1
                 || FileType::from_raw_mode(found.st_mode) == FileType::Directory;
             if has_one_name || self.linked.insert((found.st_dev, found.st_ino)) {

@@ -212,6 +212,7 @@ async fn run_role(
     let of_volumes = Drivers {
         runtimes: runtimes.clone(),
         plugins_dir: config.volume_plugins_dir.clone(),
+        userns_remap: config.containers.userns_remap,
         csi: meros_csi::Drivers::start(config.plugins_dir.as_ref(), work_dir.path()),
     };
     let volumes = match Volumes::open(work_dir.file(work_dir::VOLUMES), of_volumes) {

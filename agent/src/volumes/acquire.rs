@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::drivers::{Creation, Scope};
 use super::folder::{Mount, Name, Record};
+use super::owners::{self, Shift};
 use super::state::{Opened, Slot, Volumes};
 use super::writers::writer_of;
 use crate::containerizer::{LaunchSpec, lock};
@@ -23,6 +24,8 @@ pub(super) struct Wish {
     pub(super) reference: Reference,
     pub(super) is_confined: bool,
     pub(super) is_docker: bool,
+    /// A task will have it writable.
+    pub(super) is_writer: bool,
     /// The agent itself will use the files, with its own rights.
     pub(super) needs_directory: bool,
 }
@@ -39,7 +42,11 @@ impl Volumes {
     ) -> Result<Vec<Mount>, String> {
         let volumes = spec.info.iter().flat_map(|it| &it.volumes);
         let wishes = volumes.filter_map(|volume| {
-            Some(Reference::of(volume)?.and_then(|it| Wish::of(spec, it)).map(|it| (volume, it)))
+            Some(
+                Reference::of(volume)?
+                    .and_then(|it| Wish::of(spec, volume, it))
+                    .map(|it| (volume, it)),
+            )
         });
         let wishes = wishes.collect::<Result<Vec<_>, _>>()?;
         if wishes.is_empty() {
@@ -98,6 +105,12 @@ impl Volumes {
                 .map(|it| (Arc::downgrade(it), record.clone()));
         } else if wish.needs_directory {
             return Err("it has a driver or options".to_owned());
+        }
+        if record.spec.is_directory() && wish.is_writer {
+            let shift = Shift::for_docker_tasks(&self.drivers).filter(|_| wish.is_docker);
+            let directory = self.folder.data(&record.id);
+            let adapted = self.folder.run(move |_| owners::adapt(&directory, shift)).await;
+            adapted.map_err(|why| format!("give its files to the container's users: {why}"))?;
         }
         self.mount(&mut slot, record).await
     }
@@ -179,7 +192,7 @@ impl Volumes {
 }
 
 impl Wish {
-    fn of(spec: &LaunchSpec, reference: Reference) -> Result<Self, String> {
+    fn of(spec: &LaunchSpec, volume: &v1::Volume, reference: Reference) -> Result<Self, String> {
         let namespace = granted_namespace(&reference)
             .ok_or("volumes need masters of release 0.3.0 or later")?;
         Ok(Self {
@@ -187,6 +200,7 @@ impl Wish {
             name: (namespace.to_owned(), reference.name.clone()),
             is_confined: spec.is_confined,
             is_docker: spec.info.iter().any(|it| it.r#type() == v1::container_info::Type::Docker),
+            is_writer: volume.mode() != v1::volume::Mode::Ro,
             needs_directory: false,
             reference,
         })

@@ -92,6 +92,7 @@ fn import(
     output: &Writer<Output>,
 ) -> io::Result<()> {
     let seed = Seed::begin(directory, id.as_str())?.ok_or_else(|| io::Error::other(HAS_DATA))?;
+    super::owners::mark_arrival(directory)?;
     owner::act(|| unpack_exactly(seed.path(), first_id, &mut input))?;
     // A client learns only at the end of a compressed file whether that is damaged, and leaves then.
     io::copy(&mut input, &mut io::sink())?;

@@ -72,7 +72,8 @@ impl Folder {
 
     /// Records that a move or a restore writes the copy. It comes before the copy's record.
     pub(super) fn note_arrival(&self, record: &Record, history: History) -> io::Result<()> {
-        self.update(record, |copy| (copy.history, copy.is_unused) = (history, true))
+        self.update(record, |copy| (copy.history, copy.is_unused) = (history, true))?;
+        super::owners::mark_arrival(&self.data(&record.id))
     }
 
     /// Takes a directory out of the trash, if it still exists.

@@ -21,6 +21,7 @@ mod folder;
 mod leader;
 mod moves;
 mod own_use;
+mod owners;
 mod reports;
 mod state;
 mod stored;

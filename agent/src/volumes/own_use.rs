@@ -48,6 +48,7 @@ impl Volumes {
             name,
             reference,
             is_confined: purpose != Purpose::Adoption,
+            is_writer: false,
             is_docker: purpose == Purpose::Adoption,
             needs_directory: purpose != Purpose::Backup,
         };

@@ -81,6 +81,8 @@ pub(crate) struct Drivers {
     /// Instead of Docker's directories of plugins.
     pub(crate) plugins_dir: Option<PathBuf>,
     pub(crate) csi: meros_csi::Drivers,
+    /// The first id of the built-in runtime's containers.
+    pub(crate) userns_remap: Option<u32>,
 }
 
 impl Volumes {

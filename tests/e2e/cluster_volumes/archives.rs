@@ -58,8 +58,8 @@ async fn data_gets_to_another_agent_whole_or_not_at_all() {
     }
     assert_eq!(
         fs::read_dir(data.with_file_name("")).expect("it exists").count(),
-        3,
-        "only the data, its record and its history"
+        4,
+        "only the data, its record, its history and the mark of its arrival"
     );
     released(master, "copy").await;
     assert_eq!(status(master, "copy").await["agent"]["hostname"], "127.0.0.1");

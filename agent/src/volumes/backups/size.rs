@@ -5,14 +5,14 @@ use std::path::Path;
 
 use rustix::fs::{FileType, stat};
 
-use crate::tree_walk::TreeWalk;
+use crate::tree_walk::{Entry, TreeWalk};
 
 /// Counts as restic does: the lengths of regular files, once for each name.
 pub(super) fn bytes_below(top: &Path) -> io::Result<u64> {
     // A missing directory isn't an empty one.
     stat(top)?;
     let mut bytes = 0_u64;
-    TreeWalk::default().step(top, usize::MAX, |found| {
+    TreeWalk::default().step(top, usize::MAX, |Entry { stat: found, .. }| {
         if FileType::from_raw_mode(found.st_mode) == FileType::RegularFile {
             bytes = bytes.saturating_add(found.st_size.unsigned_abs());
         }
