@@ -184,6 +184,10 @@ async fn run_role(
         registry_version: config.registry_version,
         identities: identities.clone(),
     };
+    match shutdown.run_until_cancelled(raft::replace_if_damaged(work_dir, &info)).await {
+        Some(result) => result?,
+        None => return Ok(()),
+    }
     let (node, thread) = raft::open(work_dir, info.clone(), joins)?;
     let trust = node.read_state(|registry| registry.trust()).map_err(RunError::Failed)?;
     let is_certified = config.init || identities.borrow().is_some() || trust.borrow().is_some();

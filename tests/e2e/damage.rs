@@ -4,11 +4,15 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use meros_sdk::http::Method;
 use meros_sdk::state::{Masters, Transaction};
 use rustix::process::Signal;
+use serde_json::Value;
 
+use crate::app_waiting::check;
 use crate::cluster::{Role, Roles, subscribed};
 use crate::home::Home;
+use crate::http::{list, text};
 use crate::marathon::{deploy, sleeper};
 use crate::masters::{leader, three};
 use crate::process::Process;
@@ -113,6 +117,71 @@ async fn a_master_repairs_its_store_from_the_others() {
     .await;
     leader(&masters).await;
     assert_eq!((count(&database(running), CHANGED), &*command(&rows).await), (0, WRITTEN));
+    for master in &mut masters {
+        assert_eq!(master.process.terminated().await.code, Some(0));
+    }
+}
+
+/// The ids of the masters, once they are three with a vote.
+async fn voters(masters: &[Role]) -> Vec<String> {
+    until("three masters with a vote", async || {
+        let shown = masters[leader(masters).await].api.send(Method::GET, "/masters", "").await;
+        let shown = if shown.status == 200 { shown.json() } else { Value::Null };
+        let all = list(&shown["masters"]);
+        if all.len() != 3 || all.iter().any(|it| it["role"] == "observer") {
+            return Err(shown);
+        }
+        Ok(all.iter().map(|it| text(&it["id"]).to_owned()).collect())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_master_with_a_damaged_log_joins_again_unless_it_was_removed() {
+    let home = Home::new();
+    let mut masters = three(&home).await.all;
+    let addresses = Vec::from_iter(masters.iter().map(Role::address));
+    let rows = Masters::new(&addresses, "test", None).expect("addresses");
+    let file = |index: usize, name: &str| home.join(&format!("master-{}/{name}", index + 1));
+    let start = |index: usize| {
+        let (_, port) = addresses[index].rsplit_once(':').expect("it has a port");
+        let line = ["master", "--ip", "127.0.0.1", "--port", port, "--work-dir", &file(index, "")];
+        Process::start(&home, &line)
+    };
+    rows.commit(Transaction::new().put("cmd", WRITTEN)).await.expect("it is written");
+    rows.commit(Transaction::new().put("later", "yes")).await.expect("it is written");
+    let before = voters(&masters).await;
+    let first = leader(&masters).await;
+    let (second, third) = ((first + 1) % 3, (first + 2) % 3);
+
+    // Without a leader it waits, and a crash at that point changes nothing.
+    masters[first].process.terminated().await;
+    masters[second].process.terminated().await;
+    damage(&file(first, "raft/store/log"));
+    let mut waiting = start(first);
+    waiting.logs("a log is damaged").await;
+    waiting.signal(Signal::KILL);
+    waiting.ended().await;
+    for index in [second, first] {
+        masters[index] = Role::listening(start(index)).await;
+    }
+    voters(&masters).await;
+    assert_ne!(count(&file(first, "raft.damaged/store/log"), CHANGED), 0);
+
+    masters[second].process.terminated().await;
+    fs::remove_file(file(second, "raft/registry/log")).expect("it is there");
+    masters[second] = Role::listening(start(second)).await;
+    let after = voters(&masters).await;
+    assert_eq!(after.iter().filter(|id| before.contains(id)).count(), 1, "{before:?} {after:?}");
+
+    // The two new members have all rows, and are a majority.
+    masters.remove(third).process.terminated().await;
+    assert_eq!(command(&rows).await, WRITTEN);
+    let leading = masters[leader(&masters).await].address();
+    let line = ["master", "remove", &addresses[third], "--master", &leading];
+    check(&Process::run(&home, &line).await, 0, &[]);
+    fs::remove_file(file(third, "raft/registry/log")).expect("it is there");
+    check(&start(third).ended().await, 3, &["it is no member", "an empty work directory"]);
     for master in &mut masters {
         assert_eq!(master.process.terminated().await.code, Some(0));
     }

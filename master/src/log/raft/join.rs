@@ -2,21 +2,23 @@
 
 use std::time::Duration;
 
+use meros_master_raft::MemberId;
 use meros_proto::raft::raft_link_client::RaftLinkClient;
-use meros_proto::raft::{JoinRequest, Member};
+use meros_proto::raft::{JoinRequest, Member, ReplaceRequest};
 use meros_proto::versions;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 use tracing::{info, warn};
 
 use super::REGISTRY;
-use super::node::{Node, RaftStatus};
+use super::node::{MemberInfo, Node, RaftStatus};
 use super::state_machine::StateMachine;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+const WARNING_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Asks the masters to add this one as a learner, starting with the one at `through`. Returns once
 /// their leader has contacted this master.
@@ -36,7 +38,7 @@ pub(crate) async fn join<M: StateMachine>(
     let mut was_logged = false;
     while *status.borrow_and_update() == RaftStatus::Electing {
         let connector = MasterConnector::new(identities.borrow().clone());
-        match request(&connector, &asked, me.clone(), registry_version).await {
+        match request(&connector, &asked, me.clone(), registry_version, None).await {
             Ok(None) => {
                 info!(through = asked, "the masters accepted this one");
                 let contacted = status.wait_for(|status| *status != RaftStatus::Electing);
@@ -63,6 +65,43 @@ pub(crate) async fn join<M: StateMachine>(
     Ok(())
 }
 
+/// Asks the masters at `peers` until their leader has added `successor` and removed `damaged`.
+///
+/// # Errors
+/// The masters refuse it permanently.
+pub(super) async fn replace(
+    damaged: MemberId,
+    successor: Member,
+    info: &MemberInfo,
+    peers: &[String],
+) -> Result<(), String> {
+    let connector = MasterConnector::new(info.identities.borrow().clone());
+    let (mut peers, mut leader, mut warned) = (peers.iter().cycle().cloned(), None, Instant::now());
+    loop {
+        let asked = leader.take().or_else(|| peers.next()).unwrap_or_default();
+        let version = info.registry_version;
+        match request(&connector, &asked, successor.clone(), version, Some(damaged)).await {
+            Ok(None) => return Ok(()),
+            // The others may still take this master for their leader.
+            Ok(named) => leader = named.filter(|address| *address != successor.address),
+            Err(Refusal::Permanent(reason)) => {
+                return Err(format!("{asked} refuses to replace this master: {reason}"));
+            }
+            Err(Refusal::Temporary(reason)) if warned.elapsed() >= WARNING_INTERVAL => {
+                warn!(
+                    through = asked,
+                    reason,
+                    "no leader replaces this master, so it waits: start the others, or restore a \
+                     backup if they are lost"
+                );
+                warned = Instant::now();
+            }
+            Err(Refusal::Temporary(_)) => {}
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
 enum Refusal {
     Permanent(String),
     Temporary(String),
@@ -74,6 +113,7 @@ async fn request(
     at: &str,
     me: Member,
     registry_version: u32,
+    damaged: Option<MemberId>,
 ) -> Result<Option<String>, Refusal> {
     let asking = async {
         let mut client = RaftLinkClient::new(
@@ -81,7 +121,16 @@ async fn request(
         );
         let (hello, group) = (Some(versions::hello()), REGISTRY.to_owned());
         let request = JoinRequest { hello, group, member: Some(me), knows: registry_version };
-        let reply = client.join(request).await.map_err(|status| match status.code() {
+        let reply = match damaged {
+            Some(damaged) => {
+                client.replace(ReplaceRequest { successor: Some(request), damaged }).await
+            }
+            None => client.join(request).await,
+        };
+        let reply = reply.map_err(|status| match status.code() {
+            Code::Unimplemented if damaged.is_some() => {
+                Refusal::Permanent("it runs an earlier release".to_owned())
+            }
             Code::FailedPrecondition | Code::InvalidArgument | Code::PermissionDenied => {
                 Refusal::Permanent(status.message().to_owned())
             }

@@ -24,6 +24,7 @@ mod peer_connection;
 mod peers;
 mod record;
 mod registry;
+mod replacement;
 mod service;
 mod single_member;
 mod snapshot_transfer;
@@ -46,6 +47,7 @@ pub(crate) use driver::Membership;
 pub(crate) use join::join;
 pub(crate) use node::{MasterAddress, MemberInfo, Members, Node, RaftStatus};
 pub(crate) use registry::{LeaderLog, Registry};
+pub(crate) use replacement::replace_if_damaged;
 pub(crate) use service::RaftService;
 pub(crate) use single_member::{create_single, has_registry, recover_as_single};
 pub(crate) use snapshot_transfer::{SnapshotReceiver, SnapshotTransfer};
@@ -64,6 +66,12 @@ pub(crate) const STORE: &str = "store";
 pub enum LogError {
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The other masters don't take a new member for the damaged one.
+    #[error(
+        "a log is damaged ({damage}), and {refusal}. `meros master remove` this one if they still list it, \
+         and join it again with an empty work directory"
+    )]
+    NotReplaced { damage: String, refusal: String },
 }
 
 /// Starts this master's member of the registry's group.

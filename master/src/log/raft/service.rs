@@ -12,7 +12,9 @@ use futures_util::{Stream, StreamExt, stream};
 use meros_master_raft::{MemberId, RequestError};
 use meros_proto::raft::change::Kind;
 use meros_proto::raft::raft_link_server::RaftLink;
-use meros_proto::raft::{Change, Frame, JoinReply, JoinRequest, Message, Opening, frame};
+use meros_proto::raft::{
+    Change, Frame, JoinReply, JoinRequest, Member, Message, Opening, ReplaceRequest, frame,
+};
 use meros_proto::versions::{self, hello};
 use meros_runtime::server::Connection;
 use meros_runtime::tls::Party;
@@ -88,7 +90,26 @@ impl RaftLink for RaftService {
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         check_master(&request)?;
-        let JoinRequest { hello, group, member, knows } = request.into_inner();
+        self.admit(request.into_inner(), None).await
+    }
+
+    async fn replace(
+        &self,
+        request: Request<ReplaceRequest>,
+    ) -> Result<Response<JoinReply>, Status> {
+        check_master(&request)?;
+        let ReplaceRequest { successor, damaged } = request.into_inner();
+        self.admit(successor.unwrap_or_default(), Some(damaged)).await
+    }
+}
+
+impl RaftService {
+    /// Adds a new member, in the place of `damaged` if there is one.
+    async fn admit(
+        &self,
+        JoinRequest { hello, group, member, knows }: JoinRequest,
+        damaged: Option<MemberId>,
+    ) -> Result<Response<JoinReply>, Status> {
         versions::greeted(hello.as_ref()).map_err(Status::failed_precondition)?;
         if group != REGISTRY {
             return Err(Status::not_found(format!("there is no group '{group}' here")));
@@ -114,23 +135,42 @@ impl RaftLink for RaftService {
             ));
         }
         let known = self.registry.members().map_err(|error| Status::internal(error.to_string()))?;
-        if known.all.iter().any(|it| it.member.id == member.id) {
-            return Ok(Response::new(JoinReply::default()));
-        }
-        let address = member.address.clone();
-        let change = Change { kind: Kind::Learner.into(), member: Some(member) };
-        match self.registry.change(change).await {
-            Ok(()) => {
-                info!(address, "a new master joins");
-                Ok(Response::new(JoinReply::default()))
+        let find = |id| known.all.iter().find(|it| it.member.id == id);
+        let under_way = || Status::unavailable("the replacement is under way");
+        // The successor is added first, so that a removed master can't return in this way.
+        match (find(member.id), damaged.map(find)) {
+            (Some(_), None | Some(None)) => {}
+            (None, None) => self.change(Kind::Learner, member).await?,
+            (None, Some(None)) => return Err(Status::failed_precondition("it is no member")),
+            // The request may come from a copy of its disk.
+            (_, Some(Some(old))) if old.is_active || old.member.id == known.me => {
+                return Err(Status::unavailable("the damaged member still answers"));
             }
-            Err(RequestError::Invalid(why)) => Err(Status::failed_precondition(why)),
-            Err(not_now) => Err(Status::unavailable(not_now.to_string())),
+            (None, Some(Some(_))) => {
+                self.change(Kind::Learner, member).await?;
+                return Err(under_way());
+            }
+            (Some(_), Some(Some(old))) => {
+                self.change(Kind::Removed, old.member.clone()).await?;
+                return Err(under_way());
+            }
         }
+        Ok(Response::new(JoinReply::default()))
     }
-}
 
-impl RaftService {
+    async fn change(&self, kind: Kind, member: Member) -> Result<(), Status> {
+        let address = member.address.clone();
+        match self.registry.change(Change { kind: kind.into(), member: Some(member) }).await {
+            Ok(()) if kind == Kind::Removed => {
+                warn!(address, "a master with a damaged log is replaced");
+            }
+            Ok(()) => info!(address, "a new master joins"),
+            Err(RequestError::Invalid(why)) => return Err(Status::failed_precondition(why)),
+            Err(not_now) => return Err(Status::unavailable(not_now.to_string())),
+        }
+        Ok(())
+    }
+
     /// Serves connections until no more are accepted and all have ended.
     pub(crate) async fn receive(self: Arc<Self>, mut accepted: mpsc::Receiver<FramedConnection>) {
         let connections = TaskTracker::new();

@@ -24,8 +24,9 @@ pub enum StorageError {
     /// A checksum is wrong. The member has forgotten votes or entries that the others count on, so it must not
     /// continue under its id.
     #[error(
-        "{} is damaged at byte {at} ({why}). With other masters: `meros master remove` this one, \
-         and join it again with an empty work directory. Without: restore a backup",
+        "{} is damaged at byte {at} ({why}). If the other masters have a leader: `meros master remove` \
+         this one, and join it again with an empty work directory. Otherwise `meros master recover` \
+         one of them, or restore a backup",
         .path.display()
     )]
     Damaged { path: PathBuf, at: u64, why: String },
