@@ -92,6 +92,7 @@ class Quotas(Hosts):
         clean_up = "job run --name blog.clean --image busybox -v small:/data -- sh -c 'rm -v /data/*'"
         self.assertIn("blog_volume", self.member("blog", clean_up))
 
+        self.assertIn("its quota is 100 MiB", self.fail_to_import("wiki", self.three, 120))
         self.start("/wiki/grows", fill_disk("/tmp", 15, 4), self.two)
         self.start("/wiki/bursts", f"{hold_memory(128)} wait", self.two, **UNLIMITED)
         survivors = [tasks(self.one, app) for app in ("/wiki/files", "/wiki/cache")]
@@ -120,6 +121,12 @@ class Quotas(Hosts):
         self.start("/blog/disk", most + fill_disk("/data", 56, 2), self.two, volume="big", backoffSeconds=1)
         self.wait_for_failure("/blog/disk", "must not grow.* the volume big grew by .* while the host's disk had only")
         self.assertRegex(eventually(self.one, f"{MEROS} volume ls | grep -E '^big .* [0-9]{{3}}[.]'"), "blog")
+        self.assertIn("kept for running tasks", self.fail_to_import("blog", self.two, 200))
+
+    def fail_to_import(self, team: str, host: Host, mib: int) -> str:
+        """Returns the refusal. The file is a hole only at the sender."""
+        pack = f"cd {self.one.folder}; truncate -s {mib}M zeros; (tar c zeros || :)"
+        return self.one.run(f"{pack} | (! MEROS_TOKEN={self.tokens[team]} {MEROS} volume import dump - -n {team} --agent {host.address} 2>&1)")
 
     def assert_causes_are_named(self) -> None:
         status = eventually(self.one, f"{MEROS} status -o wide | grep ' usage ' | grep -C99 'volume big is its largest'")

@@ -4,7 +4,7 @@
 //! [`places`] that tasks write to and counts them with a [`walk`], and [`pressure`] watches the memory and the process
 //! table of the [`host`]. The choice of victims is pure: `meros_agent_core::limits` and
 //! `meros_namespaces::memory_victims`. [`admission`] keeps a stopped writer from starting again, and the leader
-//! gets a [`report`] with each sample of usage.
+//! gets a [`report`] with each sample of usage. What the agent itself writes to volumes are [`arrivals`].
 //!
 //! Invariants: no task ends unless the policy or `--enforce-container-disk-quota` says so. No volume's data is deleted.
 
@@ -18,9 +18,11 @@ mod host;
 mod pressure;
 
 mod admission;
+mod arrivals;
 mod consumers;
 mod report;
 
+pub(crate) use arrivals::Arrival;
 pub(crate) use disk::DiskWatch;
 pub(crate) use places::Places;
 pub(crate) use pressure::watch_pressure;

@@ -215,7 +215,8 @@ async fn run_role(
         userns_remap: config.containers.userns_remap,
         csi: meros_csi::Drivers::start(config.plugins_dir.as_ref(), work_dir.path()),
     };
-    let volumes = match Volumes::open(work_dir.file(work_dir::VOLUMES), of_volumes) {
+    let volumes = match Volumes::open(work_dir.file(work_dir::VOLUMES), of_volumes, limits.clone())
+    {
         Ok(volumes) => volumes,
         Err(error) => {
             containerizer.detach().await;

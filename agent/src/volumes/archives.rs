@@ -2,7 +2,7 @@
 //!
 //! Invariant: an import appears whole or not at all, and never replaces data.
 
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::folder::{Folder, Name};
 use super::own_use::Purpose;
 use super::state::Volumes;
 use crate::fetcher::rights;
-use crate::transfer::{self, PIECE_BYTES, Reader, Writer};
+use crate::transfer::{self, PIECE_BYTES, Writer};
 
 const HAS_DATA: &str = "it has data already: import into a new volume";
 
@@ -46,13 +46,16 @@ impl Volumes {
             // Tasks wait for the data.
             (Way::In(_), true) => Some(self.slot(&name).await),
         };
+        let arrival = self.arrival(Some(namespace.to_owned()));
         let started = transfer::start(|input, output| async move {
             let _held = (slot, user);
             let copy = move || match way {
                 Way::Out => owner::act(|| {
                     pack_exactly(&opened.path, BufWriter::with_capacity(PIECE_BYTES, output))
                 }),
-                Way::In(first_id) => import(&opened.path, &id, first_id, input, &output),
+                Way::In(first_id) => {
+                    import(&opened.path, &id, first_id, arrival.limit(input), &output)
+                }
             };
             rights::with(&None, copy).await
         });
@@ -88,7 +91,7 @@ fn import(
     directory: &Path,
     id: &ContainerId,
     first_id: u32,
-    mut input: Reader,
+    mut input: impl Read,
     output: &Writer<Output>,
 ) -> io::Result<()> {
     let seed = Seed::begin(directory, id.as_str())?.ok_or_else(|| io::Error::other(HAS_DATA))?;

@@ -12,6 +12,7 @@ use tokio::sync::{Notify, OwnedMutexGuard, SetOnce};
 use super::folder::{Folder, Mount, Name, Record};
 use super::leader::{Leader, Session};
 use crate::containerizer::lock;
+use crate::limits::{Arrival, Limits};
 use crate::runtimes::Runtimes;
 
 #[derive(Debug)]
@@ -19,6 +20,7 @@ pub(crate) struct Volumes {
     pub(super) folder: Folder,
     pub(super) drivers: Drivers,
     pub(super) leader: Leader,
+    limits: Limits,
     /// Made for the first volume.
     pub(super) key: SetOnce<Vec<u8>>,
     pub(super) making_key: tokio::sync::Mutex<()>,
@@ -87,7 +89,7 @@ pub(crate) struct Drivers {
 
 impl Volumes {
     /// Reads what an earlier agent left. Blocks.
-    pub(crate) fn open(path: PathBuf, drivers: Drivers) -> io::Result<Arc<Self>> {
+    pub(crate) fn open(path: PathBuf, drivers: Drivers, limits: Limits) -> io::Result<Arc<Self>> {
         let (folder, mut uses, mut slots) = (Folder::at(path), Uses::default(), HashMap::new());
         let containers = folder.containers();
         for (container, mounts) in &containers {
@@ -111,12 +113,18 @@ impl Volumes {
             reporting: tokio::sync::Mutex::default(),
             folder,
             drivers,
+            limits,
             leader: Leader::default(),
             uses: Mutex::new(uses),
             writers,
             unused: Notify::new(),
             slots: Mutex::new(slots),
         }))
+    }
+
+    /// The limits for new data, which adds to the use of `namespace` if there is one.
+    pub(super) fn arrival(&self, namespace: Option<String>) -> Arrival {
+        Arrival { limits: self.limits.clone(), directory: self.folder.path.clone(), namespace }
     }
 
     /// The containers of an earlier agent.

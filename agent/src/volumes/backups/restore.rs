@@ -42,7 +42,14 @@ impl Volumes {
         let entries = stage.0.path.join("entries");
         let entries =
             stage.0.run(move |_| private::make_folder(&entries).map(|()| entries)).await?;
-        let has_holes = restic.restore(snapshot, &entries).await?;
+        let key = record.key();
+        let replaces = self.folder.run(move |folder| Ok(has_data(folder, &key))).await?;
+        let arrival = self.arrival((!replaces).then(|| record.key().0));
+        let has_holes = tokio::select! {
+            biased;
+            refusal = arrival.until_refused() => return Err(refusal.to_string()),
+            restored = restic.restore(snapshot, &entries) => restored?,
+        };
         let complete = move |stage: &Folder| {
             let (restored, data) = (only_directory_in(&entries)?, stage.data(&record.id));
             stage.note_arrival(&record, meros_volumes::History::default())?;
@@ -95,6 +102,11 @@ impl Volumes {
         // They only take space.
         let _ = sweep.await;
     }
+}
+
+fn has_data(folder: &Folder, volume: &Name) -> bool {
+    let mut copies = folder.records_named(&volume.1).into_iter();
+    copies.any(|copy| copy.key() == *volume && !copy.is_retired && folder.data(&copy.id).exists())
 }
 
 fn only_directory_in(folder: &Path) -> io::Result<PathBuf> {

@@ -1,5 +1,6 @@
 //! Receives a volume from another agent.
 
+use std::io::BufReader;
 use std::sync::Arc;
 use std::{fs, io};
 
@@ -17,7 +18,7 @@ use tracing::info;
 
 use super::exchange::{HEARTBEAT_INTERVAL, PIECES_QUEUED, open_tree};
 use crate::fetcher::rights;
-use crate::transfer::{Reader, Writer};
+use crate::transfer::{PIECE_BYTES, Reader, Writer};
 use crate::volumes::folder::Record;
 use crate::volumes::state::Volumes;
 
@@ -76,6 +77,7 @@ impl Volumes {
         let Move { volume, copy, round, history, .. } = self.leader.attend(ticket).await.ok()?;
         let copy = Volume { id: copy, ..volume? };
         let (folder, stored) = (self.folder.clone(), Record::of(&copy));
+        let arrival = self.arrival(None);
         let write = move || {
             let stored = stored.map_err(io::Error::other)?;
             // Restored masters may repeat a move that has ended.
@@ -86,7 +88,8 @@ impl Volumes {
             private::make_folder(&data.with_file_name(""))?;
             fs::create_dir_all(&data)?;
             let tree = open_tree(&data, output.clone())?;
-            receive(tree, &mut Reader::of(input), &mut Writer(output, record))?;
+            let mut input = BufReader::with_capacity(PIECE_BYTES, arrival.limit(Reader::of(input)));
+            receive(tree, &mut input, &mut Writer(output, record))?;
             folder.note_arrival(&stored, serde_json::from_str(&history).unwrap_or_default())?;
             folder.write(&stored)
         };

@@ -169,7 +169,7 @@ fn fill(file: &File, input: &mut dyn BufRead) -> io::Result<u64> {
 fn write_range(file: &File, mut rest: Range<u64>, input: &mut dyn BufRead) -> io::Result<()> {
     let mut written_back = rest.start;
     while !rest.is_empty() {
-        let bytes = input.fill_buf().map_err(broken)?;
+        let bytes = input.fill_buf().map_err(wire::unreadable)?;
         let length = (rest.end - rest.start).min(bytes.len() as u64);
         if length == 0 {
             return Err(broken("a file is incomplete"));

@@ -54,6 +54,11 @@ pub(super) fn broken(why: impl Display) -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, format!("the connection broke: {why}"))
 }
 
+/// An input that refuses more data would do so again over another connection.
+pub(super) fn unreadable(error: io::Error) -> io::Error {
+    if error.kind() == io::ErrorKind::QuotaExceeded { error } else { broken(error) }
+}
+
 pub(super) fn write(out: &mut dyn Write, message: &impl Serialize) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(128);
     bytes.extend([0; 4]);
@@ -65,10 +70,10 @@ pub(super) fn write(out: &mut dyn Write, message: &impl Serialize) -> io::Result
 
 pub(super) fn read<T: DeserializeOwned>(input: &mut dyn BufRead) -> io::Result<T> {
     let mut length = [0; 4];
-    input.read_exact(&mut length).map_err(broken)?;
+    input.read_exact(&mut length).map_err(unreadable)?;
     let length = checked(u32::from_le_bytes(length))?;
     let mut bytes = Vec::with_capacity(length.min(1 << 20) as usize);
-    if input.take(length.into()).read_to_end(&mut bytes).map_err(broken)? < length as usize {
+    if input.take(length.into()).read_to_end(&mut bytes).map_err(unreadable)? < length as usize {
         return Err(broken("a message is incomplete"));
     }
     postcard::from_bytes(&bytes).map_err(|_| io::Error::other("a message is invalid"))
