@@ -14,18 +14,21 @@ use meros_proto::v1::container_info::Type;
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{link, v1};
 use meros_secrets::places::{self, Place};
+use meros_secrets::split_grant;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::CONFINED_USER;
 use crate::containerizer::{Containerizer, LaunchSpec};
 use crate::fetcher::{Fetches, Stage};
 use crate::link::{LinkHandle, Order};
+use crate::prepare::secrets::SecretClient;
 use crate::runtimes::Runtimes;
 use crate::work_dir;
 
 /// The requests that are worked on at once. Further ones are answered as unavailable.
 const REQUESTS_MAX: usize = 64;
-/// The share of one namespace, so that its slow registry leaves room for the others.
+/// The share of one namespace, so that its slow registry leaves room for the others. Its further requests get no
+/// answer, so that their updates wait and ask again.
 const NAMESPACE_REQUESTS_MAX: usize = 16;
 const DURATION_MAX: Duration = Duration::from_secs(3_600);
 
@@ -36,6 +39,7 @@ pub(crate) struct FetchAhead {
     fetches: Fetches,
     built_in: Containerizer,
     others: Runtimes,
+    secrets: Arc<SecretClient>,
     link: LinkHandle,
     /// The namespace that confines each request, by the ids of its framework and of the request.
     under_way: Mutex<HashMap<(String, String), Option<String>>>,
@@ -48,6 +52,7 @@ impl FetchAhead {
         (work_dir, switches_user): (&Path, bool),
         fetches: Fetches,
         (built_in, others): (Containerizer, Runtimes),
+        secrets: Arc<SecretClient>,
         link: LinkHandle,
         done: CancellationToken,
     ) -> Arc<Self> {
@@ -60,6 +65,7 @@ impl FetchAhead {
             fetches,
             built_in,
             others,
+            secrets,
             link,
             under_way,
             done,
@@ -80,7 +86,10 @@ impl FetchAhead {
         }
         let of_namespace =
             under_way.values().filter(|other| other.is_some() && **other == namespace);
-        if under_way.len() >= REQUESTS_MAX || of_namespace.count() >= NAMESPACE_REQUESTS_MAX {
+        if of_namespace.count() >= NAMESPACE_REQUESTS_MAX {
+            return;
+        }
+        if under_way.len() >= REQUESTS_MAX {
             let busy = "the agent is busy with other downloads".to_owned();
             return self.answer(key, Err(busy), true);
         }
@@ -94,7 +103,7 @@ impl FetchAhead {
         }));
     }
 
-    async fn fetch(&self, spec: LaunchSpec) -> Result<(), String> {
+    async fn fetch(&self, mut spec: LaunchSpec) -> Result<(), String> {
         let (stage, stop) = (Stage::of(&spec), self.done.child_token());
         // Also ends what runs on other threads.
         let _stopping = stop.clone().drop_guard();
@@ -103,11 +112,9 @@ impl FetchAhead {
         if has_uris {
             self.fetches.fetch_ahead(&spec, stop).await?;
         }
-        // An agent gets the secrets of a task only with its launch.
-        let needs_secret = |info: &v1::ContainerInfo| {
-            places::of_container(info).any(|it| it.0 == Place::Pull && it.1.reference.is_some())
-        };
-        if let Some(info) = spec.info.as_deref().filter(|it| !needs_secret(it)) {
+        if self.resolve_credentials(&mut spec).await?
+            && let Some(info) = spec.info.as_deref()
+        {
             let is_docker = info.r#type() == Type::Docker;
             match self.others.get(if is_docker { RuntimeKind::Docker } else { RuntimeKind::Mesos })
             {
@@ -123,6 +130,22 @@ impl FetchAhead {
             self.fetches.keep(stage);
         }
         Ok(())
+    }
+
+    /// Adds their values to the references in the images of `spec`. False: the master hasn't granted one, because it
+    /// is of release 0.3.0 or the request names no role. The images then wait for the launch.
+    async fn resolve_credentials(&self, spec: &mut LaunchSpec) -> Result<bool, String> {
+        let Some(info) = spec.info.as_deref_mut() else { return Ok(true) };
+        for (place, secret) in Vec::from_iter(places::mutable::of_container(info)) {
+            let (Place::Pull, Some(reference)) = (place, &secret.reference) else { continue };
+            if split_grant(reference.name()).1.is_none() {
+                return Ok(false);
+            }
+            let id = (reference.name().to_owned(), reference.key.clone());
+            let (value, _) = self.secrets.get(&id, None).await?;
+            secret.value = Some(v1::secret::Value { data: Some(value) });
+        }
+        Ok(true)
     }
 
     fn spec_of(&self, request: link::Fetch) -> Result<LaunchSpec, String> {

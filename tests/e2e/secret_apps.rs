@@ -239,5 +239,16 @@ configs: {page: {content: +page}}";
         ))
         .await;
     assert_eq!(until("a login", async || login.try_recv()).await, "YW5uOng=");
+
+    // An update that stops first tries the credentials while the old instance still runs.
+    let (registry, login) = crate::secrets::registry_that_wants_a_login();
+    home.write("config.json", json!({"auths": {&registry: {"auth": "Ym9iOng="}}}));
+    let options = "--network host --update-order stop-first --stop-grace-period 0s --monitor 0s";
+    cluster.succeeds(&format!("app run --name db {options} busybox sleep 600")).await;
+    let before = ids(&tasks(marathon, "db").await);
+    let update = format!("app update db --with-registry-auth --image {registry}/mistyped");
+    check(&cluster.meros(&update).await, 1, &["mistyped"]);
+    assert_eq!(login.try_recv().as_deref(), Ok("Ym9iOng="));
+    assert_eq!(ids(&running(marathon, "db", 1).await), before);
     cluster.stop().await;
 }

@@ -234,7 +234,8 @@ async fn run_role(
     let folder = Folder::choose(config.secrets_dir.as_deref(), containerizer.instance());
     let client = SecretClient::new(link_handle.clone());
     let link = link.asking(Arc::clone(&client));
-    let secrets = Secrets::new(folder, client, places.clone(), config.containers.userns_remap);
+    let secrets =
+        Secrets::new(folder, Arc::clone(&client), places.clone(), config.containers.userns_remap);
     let programs =
         meros_plugin_host::Host::start(Point::Task, config.plugins_dir.as_ref(), work_dir.path());
     let steps = TaskPlugins::new(programs.clone(), work_dir.file(work_dir::PLUGIN_TASKS));
@@ -263,6 +264,7 @@ async fn run_role(
         (work_dir.path(), config.switch_user),
         fetches.clone(),
         places,
+        client,
         link_handle.clone(),
         link_done.clone(),
     ));

@@ -64,6 +64,11 @@ impl Secret {
         self.source.parse::<Reference>().map(drop)
     }
 
+    /// Makes it the credentials for the image of `container`.
+    pub fn add_as_credentials(&self, container: &mut v1::ContainerInfo) {
+        add_credentials(container, Some(self.to_proto(&SecretVersions::new())));
+    }
+
     fn pinned(&self, versions: &SecretVersions) -> Option<u64> {
         versions.get(&self.followed()?).copied()
     }

@@ -198,8 +198,9 @@ pub enum SchedulerEvent {
 /// Messages to agents: the parsed form of `meros.agent.v1.FromMaster`.
 #[derive(Debug, Clone)]
 pub enum AgentMessage {
-    /// A framework wants images and URIs fetched ahead of a launch.
-    Fetch(Box<meros_proto::link::Fetch>),
+    /// A framework wants images and URIs fetched ahead of a launch. The agent may get credentials for that
+    /// from the secrets of the role.
+    Fetch(Box<meros_proto::link::Fetch>, Option<Role>),
     /// The registration succeeded.
     Registered {
         /// New, or confirmed.

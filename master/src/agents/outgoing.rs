@@ -41,6 +41,16 @@ pub(crate) fn authority(trust: &Trust) -> link::FromMaster {
     link::FromMaster { message: Some(from_master::Message::Masters(masters)) }
 }
 
+fn granted(mut fetch: link::Fetch, role: Option<Role>, grants: Option<&LinkGrants>) -> link::Fetch {
+    if let Some((role, grants)) = role.zip(grants)
+        && let Ok(mut container) = wire::decode(Encoding::Protobuf, &fetch.container_info)
+    {
+        grants.add_for_pulls(&mut container, &role);
+        fetch.container_info = wire::encode(Encoding::Protobuf, &container).into();
+    }
+    fetch
+}
+
 fn content(message: AgentMessage, grants: Option<&LinkGrants>) -> from_master::Message {
     use from_master::Message;
     match message {
@@ -60,7 +70,7 @@ fn content(message: AgentMessage, grants: Option<&LinkGrants>) -> from_master::M
         AgentMessage::Refused { reason, fatal } => {
             Message::Refused(link::Refused { reason, r#final: fatal })
         }
-        AgentMessage::Fetch(fetch) => Message::Fetch(*fetch),
+        AgentMessage::Fetch(fetch, role) => Message::Fetch(granted(*fetch, role, grants)),
         AgentMessage::Shutdown { reason } => Message::Shutdown(link::Shutdown { reason }),
         AgentMessage::Drain { max_grace, mark_gone } => Message::Drain(link::DrainAgent {
             max_grace_period_ms: max_grace.map(millis),

@@ -7,12 +7,16 @@ use std::sync::Arc;
 
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
-use meros_master_core::{Answer, Call, ExtensionCall, Input, Refusal, SchedulerCall, Subscribe};
+use meros_master_core::{
+    Answer, Call, ExtensionCall, FetchRequest, Input, Refusal, SchedulerCall, Subscribe,
+};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::bulk::Shaped;
 use meros_proto::caller::Caller;
 use meros_proto::ids::{FrameworkId, StreamId};
+use meros_proto::resources::Role;
 use meros_proto::subscription;
+use meros_proto::v1::ContainerInfo;
 use meros_proto::v1::scheduler as v1;
 use meros_proto::wire::{Encoding, Wire};
 use meros_runtime::http::media::{self, ContentType};
@@ -113,18 +117,40 @@ pub(super) async fn check(
         super::authorize::reject_unauthorized(&api.guard, &request.caller, operations);
         crate::secrets::refuse(&refusals, operations);
     }
-    // A request has no role, so the agent couldn't confine it.
     if let CheckedCall::Other { call: SchedulerCall::Extension(call), .. } = &mut checked
         && let ExtensionCall::Fetch(fetch) = &mut **call
-        && api.guard.is_confined(&request.caller)
     {
-        fetch.refusal = Some("A namespace's framework can't fetch ahead".to_owned());
+        check_fetch(api, request, fetch).await?;
     }
     if answers_with_stream && media::accepted(&request.headers).is_none() {
         let message = "Expecting 'Accept' to allow application/json or application/x-protobuf";
         return Err(Rejection::new(StatusCode::NOT_ACCEPTABLE, message));
     }
     Ok((checked, report, permit))
+}
+
+/// Finds the role of a request to fetch ahead, and prepares its grants.
+async fn check_fetch(
+    api: &Api,
+    request: &Request,
+    fetch: &mut FetchRequest,
+) -> Result<(), Rejection> {
+    // Only its framework marks a request as confined.
+    if api.guard.is_confined(&request.caller) {
+        fetch.refusal = Some("A namespace's framework can't fetch ahead".to_owned());
+        return Ok(());
+    }
+    let (allowance, encoding) = (Allowance::Ordinary, Encoding::Protobuf);
+    let (command, _) = read_within(allowance, encoding, &fetch.fetch.command_info)?;
+    fetch.role = meros_secrets::fetches::role_of(&command).and_then(|it| Role::parse(it).ok());
+    if fetch.role.is_some() {
+        // Adding the grants decodes it without a limit.
+        read_within::<ContainerInfo>(allowance, encoding, &fetch.fetch.container_info)?;
+        if let Err(error) = api.secrets.prepare_grants().await {
+            fetch.refusal = Some(format!("Cannot look up secrets: {error}"));
+        }
+    }
+    Ok(())
 }
 
 /// Decodes a call.

@@ -74,7 +74,7 @@ impl Secrets {
     }
 
     /// Also makes sure that a task gets no version older than one that was acknowledged.
-    async fn prepare_grants(&self) -> Result<(), ObjectError> {
+    pub(crate) async fn prepare_grants(&self) -> Result<(), ObjectError> {
         if self.grants.is_loaded() && self.peers.registry.sole_member_term().is_some() {
             return Ok(());
         }
@@ -205,9 +205,7 @@ impl LinkGrants {
     /// Appends a grant to each reference of a task that was launched in `role`.
     pub(crate) fn add(&self, task: &mut v1::TaskInfo, role: &Role) {
         for (_, secret) in places::mutable::of_task(task) {
-            let Some(reference) = &mut secret.reference else { continue };
-            let grant = self.issue(reference, role).unwrap_or_default();
-            reference.name = Some(format!("{}{GRANT_SEPARATOR}{grant}", reference.name()));
+            self.append(secret, role);
         }
         let of_executor = task.executor.iter_mut().flat_map(|it| &mut it.container);
         for info in task.container.iter_mut().chain(of_executor) {
@@ -216,6 +214,19 @@ impl LinkGrants {
                 let issue = |agent| self.secrets.grant_volume(&agent, &namespace, reference);
                 self.agent().map(issue).unwrap_or_default()
             });
+        }
+    }
+
+    /// Does the same for the credentials of images that are fetched ahead.
+    pub(crate) fn add_for_pulls(&self, container: &mut v1::ContainerInfo, role: &Role) {
+        let pulls = places::mutable::of_container(container).filter(|it| it.0 == Place::Pull);
+        pulls.take(SECRETS_MAX).for_each(|(_, secret)| self.append(secret, role));
+    }
+
+    fn append(&self, secret: &mut v1::Secret, role: &Role) {
+        if let Some(reference) = &mut secret.reference {
+            let grant = self.issue(reference, role).unwrap_or_default();
+            reference.name = Some(format!("{}{GRANT_SEPARATOR}{grant}", reference.name()));
         }
     }
 

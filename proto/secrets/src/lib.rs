@@ -3,6 +3,7 @@
 //! A task has Mesos's `Secret` messages in certain [`places`]. The name in such a message is a [`Reference`]. This
 //! crate knows no values and no store.
 
+pub mod fetches;
 pub mod places;
 mod reference;
 

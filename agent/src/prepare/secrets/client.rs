@@ -77,7 +77,7 @@ impl SecretClient {
     }
 
     /// A value and its version, once that is another than `after`. Waits while no master leads.
-    pub(super) async fn get(
+    pub(crate) async fn get(
         &self,
         (reference, key): &SecretId,
         after: Option<String>,

@@ -224,21 +224,29 @@ fn requests(target: &RunSpec, confinement: Option<&Rules>) -> impl Iterator<Item
     let of_pod = target.containers().iter().map(|container| &container.task);
     let tasks = target.pod.is_none().then_some(target).into_iter().chain(of_pod);
     tasks.enumerate().filter_map(move |(index, task)| {
-        request(format!("{index} {} {}", target.revision(), target.id), task, confinement)
+        request(format!("{index} {} {}", target.revision(), target.id), target, task, confinement)
     })
 }
 
 /// `None`: the task has neither an image nor URIs.
-fn request(request_id: String, task: &RunSpec, confinement: Option<&Rules>) -> Option<Fetch> {
+fn request(
+    request_id: String,
+    target: &RunSpec,
+    task: &RunSpec,
+    confinement: Option<&Rules>,
+) -> Option<Fetch> {
     let engine = task.container.as_ref().map(|it| &it.engine).filter(|it| **it != Engine::Mesos);
-    // An agent gets the credentials only with a task.
-    let engine = engine.filter(|_| task.secrets.pull.is_none());
     if engine.is_none() && task.fetch.is_empty() {
         return None;
     }
     let uris = task.fetch.iter().cloned().map(Into::into).collect();
     let mut command = v1::CommandInfo { uris, ..v1::CommandInfo::default() };
     let mut container = engine.map(|it| v1::ContainerInfo::from(Container::only(it.clone())));
+    let credentials = task.secrets.resolved(&target.secrets).into_iter().find(|secret| secret.pull);
+    if let Some((secret, container)) = credentials.zip(container.as_mut()) {
+        secret.add_as_credentials(container);
+        meros_secrets::fetches::set_role(&mut command, &target.role);
+    }
     if let Some(rules) = confinement {
         rules.confine_fetch(&mut command, container.as_mut());
     }

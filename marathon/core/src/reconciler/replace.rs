@@ -2,6 +2,7 @@
 //! within the bounds of the upgrade strategy.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use meros_proto::extension::call::Message;
 use meros_proto::time::Now;
@@ -19,6 +20,9 @@ use crate::output::{Call, Effect};
 use crate::reserves::NOTE_BYTES_MAX;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
+
+/// How long an update waits for the namespaces before it is looked at again.
+const RULES_WAIT: Duration = Duration::from_secs(1);
 
 /// How far an update may go at the moment.
 #[derive(Debug, Clone, Copy)]
@@ -235,6 +239,11 @@ impl Marathon {
                 self.agents.get(&agent).and_then(|it| it.agent.as_ref()?.runtimes.as_ref());
             // An agent of release 0.3.0 would fetch without confinement.
             let is_able = runtimes.is_some_and(|it| it.for_namespaces().confines_fetches());
+            if is_able && !self.objects.is_known() {
+                // A new leader is about to learn the namespace's rules.
+                self.timers.set(Timer::Fetch(successor.id.clone(), agent), now.mono + RULES_WAIT);
+                return false;
+            }
             confinement = self.objects.table().rules(&successor.role);
             if !is_able || confinement.is_none() {
                 return true;

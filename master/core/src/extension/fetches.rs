@@ -5,6 +5,7 @@ use meros_proto::extension::fetched::Outcome;
 use meros_proto::extension::{self, event};
 use meros_proto::ids::AgentId;
 use meros_proto::link;
+use meros_proto::resources::Role;
 
 use crate::Out;
 use crate::agents::Agents;
@@ -19,6 +20,8 @@ pub struct FetchRequest {
     pub agent: AgentId,
     /// What it is to fetch.
     pub fetch: extension::Fetch,
+    /// The role whose secrets hold the credentials for its images.
+    pub role: Option<Role>,
     /// Why the framework may not run tasks as the request's user.
     pub refusal: Option<String>,
 }
@@ -26,7 +29,7 @@ pub struct FetchRequest {
 pub(super) fn forward(
     (index, framework): (FrameworkIx, &Framework),
     agents: &Agents,
-    FetchRequest { agent, fetch, refusal }: FetchRequest,
+    FetchRequest { agent, fetch, role, refusal }: FetchRequest,
     out: &mut Out,
 ) {
     let found = agents.connected(&agent).and_then(|on| Some((on, agents.get(on)?)));
@@ -46,7 +49,9 @@ pub(super) fn forward(
             let framework_id = framework.id.to_string();
             let fetch =
                 link::Fetch { framework_id, request_id, user, command_info, container_info };
-            return agents.send(on, AgentMessage::Fetch(Box::new(fetch)), out);
+            // A framework gets only the secrets that it could give to a task.
+            let role = role.filter(|role| framework.spec.roles.contains(role));
+            return agents.send(on, AgentMessage::Fetch(Box::new(fetch), role), out);
         }
     };
     answer(framework, &agent, fetch.request_id, (outcome, message), out);

@@ -34,7 +34,7 @@ fn fetch_request(fetch: extension::Fetch, may_run: MayRunAs<'_>) -> Result<Fetch
     let agent = AgentId::parse(&fetch.agent_id).map_err(|error| error.to_string())?;
     let user = Some(&*fetch.user).filter(|user| !user.is_empty());
     let refusal = (!may_run(user)).then(|| not_authorized(user));
-    Ok(FetchRequest { agent, fetch, refusal })
+    Ok(FetchRequest { agent, fetch, role: None, refusal })
 }
 
 fn answers(all: Vec<extension::EvictionAnswer>) -> Result<ExtensionCall, String> {
