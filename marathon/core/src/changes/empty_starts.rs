@@ -74,7 +74,9 @@ impl Marathon {
                 self.volume_facts.has_data(self.namespace_of(spec), &it.name_for(Some(*number)))
             })
         };
-        std::iter::once(0).chain((1..).take_while(has_data)).map(Some).collect()
+        let wanted = spec.instances.max(1);
+        let with_data = (1..wanted).filter(has_data).chain((wanted..).take_while(has_data));
+        std::iter::once(0).chain(with_data).map(Some).collect()
     }
 
     fn lost_mounts_of(&self, number: Option<u32>, old: &RunSpec, new: &RunSpec) -> Vec<EmptyStart> {
