@@ -39,7 +39,7 @@ pub fn of_agent(id: &str, hostname: &str, state: &str) -> Option<Problem> {
 pub fn agent_trouble(id: &str, state: &str) -> Option<String> {
     let remove = || format!("if it is lost for good: `meros agent remove {id}`");
     Some(match state {
-        "active" => return None,
+        "active" | "no resources" => return None,
         "deactivated" | "drained" => format!("it gets no tasks until `meros agent reactivate {id}`"),
         "draining" => format!("`meros agent show {id}` says what its tasks wait for"),
         "disk full" => "it starts no tasks until its work directory has room".to_owned(),

@@ -100,6 +100,10 @@ fn entry(id: &AgentId, agents: &Agents, registry: &State) -> extension::Agent {
                     AgentState::Disconnected
                 }
                 (Activity::Active, Some(agent)) if agent.spec.disk_full => AgentState::Deactivated,
+                // Otherwise apps and jobs that run on every agent would wait for it.
+                (Activity::Active, Some(agent)) if agent.spec.resources.is_empty() => {
+                    AgentState::Deactivated
+                }
                 (Activity::Active, Some(_)) => AgentState::Active,
             };
             let info = match (agent, registry.labels(id)) {

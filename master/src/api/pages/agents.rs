@@ -18,6 +18,7 @@ const STATES: &[&str] = &[
     "draining",
     "drained",
     "deactivated",
+    "no resources",
     "disk full",
     "Docker down",
     "disconnected",
@@ -54,6 +55,7 @@ fn state(agent: &AgentView) -> &'static str {
     match agent.activity {
         _ if !agent.connected => "disconnected",
         Activity::Active if agent.spec.disk_full => "disk full",
+        Activity::Active if agent.spec.resources.is_empty() => "no resources",
         Activity::Active if agent.spec.docker_down => "Docker down",
         Activity::Active => "active",
         Activity::Deactivated => "deactivated",

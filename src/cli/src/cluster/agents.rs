@@ -66,6 +66,8 @@ pub(crate) enum State {
     Disconnected,
     /// An operator excluded it from offers.
     Deactivated,
+    /// It is active, but has nothing to offer, as after `meros init --no-tasks`.
+    NoResources,
     /// It is connected, but starts no tasks since its disk is full.
     Full,
     /// It is active, but its Docker daemon doesn't answer.
@@ -128,7 +130,8 @@ impl Agents {
         }
         let mut all = listed.into_all();
         for agent in all.iter_mut().filter(|it| {
-            matches!(it.state(), State::Active | State::DockerDown) && silent.contains(&it.id)
+            matches!(it.state(), State::Active | State::NoResources | State::DockerDown)
+                && silent.contains(&it.id)
         }) {
             agent.known_state = Some(State::Silent);
         }
@@ -178,10 +181,16 @@ impl Agent {
             Some(_) => State::Draining,
             None if self.deactivated => State::Deactivated,
             None if self.connected == Some(true) && !self.active => State::Full,
+            None if self.connected == Some(true) && self.has_no_resources() => State::NoResources,
             None if self.connected == Some(true) && self.docker_down => State::DockerDown,
             None if self.connected.unwrap_or(self.active) => State::Active,
             None => State::Disconnected,
         }
+    }
+
+    fn has_no_resources(&self) -> bool {
+        let Amounts { cpus, mem, disk, .. } = self.resources;
+        cpus + mem + disk == 0.0
     }
 
     pub(crate) fn api_address(&self) -> AgentAddress {
@@ -209,6 +218,7 @@ impl fmt::Display for State {
             Self::Active => "active",
             Self::Disconnected => "disconnected",
             Self::Deactivated => "deactivated",
+            Self::NoResources => "no resources",
             Self::Full => "disk full",
             Self::DockerDown => "Docker down",
             Self::Draining => "draining",

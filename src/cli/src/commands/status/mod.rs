@@ -131,6 +131,9 @@ fn count_agents(agents: &[Agent], unreachable: usize) -> String {
     for state in others.into_iter().filter(|state| count(*state) > 0) {
         line += &format!(", {} {state}", count(state));
     }
+    if let idle @ 1.. = count(State::NoResources) {
+        line += &format!(", {idle} without resources");
+    }
     line
 }
 
