@@ -32,7 +32,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(super) fn new(instance: u64, address: SocketAddr) -> Self {
+    pub(crate) fn new(instance: u64, address: SocketAddr) -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
             id: NEXT_ID.fetch_add(1, Relaxed),

@@ -19,7 +19,7 @@ use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::TokioIo;
 use rustix::net::sockopt;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::upload::{Reader, Upload};
 use crate::client::HEAD_BYTES_MAX;
@@ -64,13 +64,17 @@ pub(crate) enum Connection {
 
 pub(crate) struct Http1 {
     pub(super) kind: Kind,
+    pub(super) opened: Instant,
     sender: http1::SendRequest<Reader>,
     driver: Option<http1::Connection<TokioIo<TcpStream>, Reader>>,
     /// What the driver has left: after a 101, the socket and the bytes that were read beyond it.
     remains: Option<(TcpStream, Bytes)>,
 }
 
-pub(crate) struct Http2(pub(super) http2::SendRequest<Reader>);
+pub(crate) struct Http2 {
+    pub(super) opened: Instant,
+    pub(super) sender: http2::SendRequest<Reader>,
+}
 
 /// Why an attempt got no answer.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -114,6 +118,7 @@ impl Connection {
             io::ErrorKind::ConnectionRefused => Failure::Refused,
             _ => Failure::Unreachable,
         })?;
+        let opened = Instant::now();
         if kind == Kind::Http2 {
             // The connection's window has room for all streams, so a client that doesn't read stops no other.
             let handshake = http2::Builder::new(LocalExecutor)
@@ -123,14 +128,20 @@ impl Connection {
                 .handshake(TokioIo::new(stream));
             let (sender, driver) = handshake.await.map_err(|_| Failure::Unsent)?;
             tokio::task::spawn_local(driver);
-            return Ok(Self::Http2(Rc::new(Http2(sender))));
+            return Ok(Self::Http2(Rc::new(Http2 { opened, sender })));
         }
         let handshake = http1::Builder::new()
             .writev(kind == Kind::Bulk)
             .max_buf_size(HEAD_BYTES_MAX)
             .handshake(TokioIo::new(stream));
         let (sender, driver) = handshake.await.map_err(|_| Failure::Unsent)?;
-        Ok(Self::Http1(Box::new(Http1 { kind, sender, driver: Some(driver), remains: None })))
+        Ok(Self::Http1(Box::new(Http1 {
+            kind,
+            opened,
+            sender,
+            driver: Some(driver),
+            remains: None,
+        })))
     }
 
     pub(crate) async fn send(
@@ -190,7 +201,7 @@ impl Http1 {
 impl Http2 {
     async fn send(&self, outgoing: &Outgoing) -> Result<Response<Incoming>, Failure> {
         let request = for_http2(outgoing).ok_or(Failure::Final(Refusal::BadHost))?;
-        self.0.clone().try_send_request(request).await.map_err(|error| failure_of(&error))
+        self.sender.clone().try_send_request(request).await.map_err(|error| failure_of(&error))
     }
 }
 

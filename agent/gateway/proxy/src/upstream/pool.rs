@@ -20,6 +20,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request that can't be repeated takes no connection that has been idle for longer. Servers close theirs after
 /// as little as 2 seconds, and might do so while the request is under way.
 const FRESH_FOR: Duration = Duration::from_millis(900);
+/// An older connection gets no further request. The kernel keeps the path on which it began, which is in clear if the
+/// host had no tunnel to the instance then.
+const AGE_MAX: Duration = Duration::from_secs(60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -47,7 +50,7 @@ impl Pool {
         let Connections { idle, shared, .. } = targets.get_mut(&target.id)?;
         if request.kind == Kind::Http2 {
             let (connection, used) = shared.iter_mut().find(|(it, _)| {
-                !it.0.is_closed() && Rc::strong_count(it) <= STREAMS_MAX as usize
+                !it.sender.is_closed() && Rc::strong_count(it) <= STREAMS_MAX as usize
             })?;
             *used = now;
             return Some(Connection::Http2(Rc::clone(connection)));
@@ -83,6 +86,7 @@ impl Pool {
     pub(crate) fn put(&self, target: &Arc<Target>, connection: Connection, used: Instant) {
         if let Connection::Http1(mut connection) = connection
             && target.is_ready.load(Relaxed)
+            && used - connection.opened < AGE_MAX
             && connection.is_reusable()
         {
             self.change(target, |it| {
@@ -106,8 +110,9 @@ impl Pool {
 
     fn sweep(&self, now: Instant) {
         self.targets.borrow_mut().retain(|_, Connections { target, idle, shared }| {
-            idle.retain_mut(|(it, used)| now - *used < IDLE_TIMEOUT && it.is_reusable());
-            shared.retain(|(it, used)| now - *used < IDLE_TIMEOUT && !it.0.is_closed());
+            let is_kept = |opened, used| now - used < IDLE_TIMEOUT && now - opened < AGE_MAX;
+            idle.retain_mut(|(it, used)| is_kept(it.opened, *used) && it.is_reusable());
+            shared.retain(|(it, used)| is_kept(it.opened, *used) && !it.sender.is_closed());
             target.is_ready.load(Relaxed) && idle.len() + shared.len() > 0
         });
     }
@@ -117,5 +122,34 @@ impl Pool {
             self.filled.notify_one();
             Connections { target: Arc::clone(target), idle: Vec::new(), shared: Vec::new() }
         }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use tokio::task::LocalSet;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_in_constant_use_is_replaced_after_a_minute() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let target = Arc::new(Target::new(1, listener.local_addr().expect("it is bound")));
+        for kind in [Kind::Http1, Kind::Http2] {
+            let (method, uri, headers) = Default::default();
+            let request = Outgoing { method, uri, headers, body: None, kind };
+            let (pool, tasks) = (Pool::default(), LocalSet::new());
+            let opened = tasks.run_until(Connection::open(target.address, kind)).await;
+            let (connection, began) = (opened.expect("it listens"), Instant::now());
+            pool.share(&target, &connection);
+            pool.put(&target, connection, began);
+            let is_reused = [20, 40, 60].map(|seconds| {
+                let now = began + Duration::from_secs(seconds);
+                pool.sweep(now);
+                pool.take(&target, &request, now).map(|it| pool.put(&target, it, now)).is_some()
+            });
+            assert_eq!(is_reused, [true, true, false]);
+        }
     }
 }
