@@ -69,7 +69,11 @@ pub(super) struct Options {
     /// without a route]
     #[arg(long, value_name = "CIDR", value_parser = clap::builder::NonEmptyStringValueParser::new(), help_heading = SERVERS)]
     pub(super) network_pool: Option<String>,
-    /// Run no agent, and so no tasks
+    /// Give the agent no resources, so that it runs no tasks and only keeps the server's tunnel. It adds such an agent
+    /// to a server without one
+    #[arg(long, conflicts_with = "no_agent", help_heading = SERVERS)]
+    pub(super) no_tasks: bool,
+    /// Run no agent, and so no tasks. The server then reaches apps unencrypted
     #[arg(long, help_heading = SERVERS)]
     pub(super) no_agent: bool,
     /// Run no gateway, and so leave ports 80 and 443 alone

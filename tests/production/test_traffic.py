@@ -56,10 +56,12 @@ def member(name: str, host: Host, labels: dict[str, str], **keys: object) -> dic
 class Traffic(Hosts):
     def test_members_are_reached_through_the_tunnel_and_only_by_those_who_may(self) -> None:
         with self.logs_on_failure():
-            self.set_up_cluster()
+            self.set_up_cluster(init="--no-tasks")
             self.assertNotIn(SECRET, self.capture(self.deploy_and_request))
             self.assert_private_ports_are_closed()
             self.assert_gateway_keeps_its_ports()
+            meros(self.one, "app run --name everywhere --mode global --monitor 0s busybox sleep 600")
+            self.assertCountEqual(tasks(self.one, "/everywhere").values(), [self.two.address, self.three.address])
             self.assertEqual(self.two.run(f"cat {CLOSE_WAIT}"), "3600\n")
             self.one.run(f"kill -STOP {self.one.children(SETUP)['master']}")
             self.assertNotIn(SECRET, self.capture(self.request))
@@ -147,6 +149,22 @@ class Traffic(Hosts):
         shell(f"exec 3<>/dev/tcp/{self.one.address}/443")
         (gateway,) = json.loads(meros(self.one, "gateway ls --json"))
         self.assertEqual((gateway["state"], gateway["problems"]), ("active", []))
+
+    def test_a_server_without_an_agent_is_reported_until_it_has_the_tunnel(self) -> None:
+        def request() -> None:
+            self.assertIn(SECRET, eventually(self.one, f"{CURL} -H 'Host: two.test' http://{self.one.address}/{SECRET}"))
+
+        with self.logs_on_failure():
+            self.one.start(SETUP, f"{MEROS} init --foreground --no-agent")
+            self.two.start(SETUP, f"{MEROS} join {join_tokens(wait_until_ready(self.one))[0]} {OPTIONS}")
+            wait_until_ready(self.two)
+            self.deploy(member("/two", self.two, {"MEROS_PRIVATE": "true"}, routes=[{"domains": ["two.test"]}]))
+            self.assertIn(SECRET, self.capture(request))
+            self.assertRegex(meros(self.one, "status"), f"{self.one.address} +gateway +unencrypted")
+            meros(self.one, "init --no-tasks")
+            eventually(self.one, f"nft list set ip meros_network relayed_ports | grep -F {self.two.address}")
+            eventually(self.one, f"{MEROS} status | grep 'nothing needs attention'")
+            self.assertNotIn(SECRET, self.capture(request))
 
     @long_test
     def test_an_upgrade_turns_the_tunnel_on_without_a_failed_request_or_a_restart(self) -> None:

@@ -26,6 +26,9 @@ const FAILOVER_TIMEOUT_SECS: u64 = 100 * 365 * 24 * 3_600;
 /// The variable with which the first master of a new cluster turns the enforcement of quotas on.
 pub(super) const ENFORCE_QUOTAS: &str = "ENFORCE_QUOTAS";
 
+/// Those of an agent with `--no-tasks`.
+const NO_RESOURCES: &str = "cpus:0;mem:0;disk:0;ports:[]";
+
 /// Flags that make the host a member, and aren't the user's to change.
 const RESERVED_FLAGS: [&str; 5] = ["access", "init", "join", "node-role", "recover"];
 
@@ -38,6 +41,12 @@ pub(super) struct Found {
     /// The owner of its work directory, if it has run there.
     pub(super) ran_as: Option<String>,
     pub(super) has_certificate: bool,
+}
+
+impl Found {
+    fn has_no_resources(&self) -> bool {
+        self.own.as_ref().and_then(|own| own.get("RESOURCES")) == Some(NO_RESOURCES)
+    }
 }
 
 pub(super) struct Request<'a> {
@@ -61,6 +70,10 @@ pub(super) fn plan(
             return Err(Failure::new("--gateway needs a server with a master"));
         }
         roles.push(Role::Gateway);
+    }
+    if request.options.no_tasks {
+        check_no_tasks(&roles, &found[&Role::Agent])?;
+        roles.extend(Some(Role::Agent).filter(|agent| !roles.contains(agent)));
     }
     let address = address(request, &roles, found)?;
     let is_server = roles.contains(&Role::Master);
@@ -127,7 +140,13 @@ fn roles(request: &Request<'_>, found: &BTreeMap<Role, Found>) -> Result<Vec<Rol
         Some(_) if has_own_master && !master.has_certificate => {
             refuse("has the master of another cluster")
         }
-        _ if request.options.no_agent && has.contains(&Role::Agent) => refuse("has an agent"),
+        // The command that runs at each boot may be older than `--no-tasks`.
+        _ if request.options.no_agent
+            && has.contains(&Role::Agent)
+            && !found[&Role::Agent].has_no_resources() =>
+        {
+            refuse("has an agent")
+        }
         _ if request.options.no_gateway && has.contains(&Role::Gateway) => refuse("has a gateway"),
         _ if serves => Ok(has),
         _ => Ok(Role::ALL
@@ -136,6 +155,18 @@ fn roles(request: &Request<'_>, found: &BTreeMap<Role, Found>) -> Result<Vec<Rol
             .filter(|it| *it != Role::Gateway || !request.options.no_gateway)
             .collect()),
     }
+}
+
+fn check_no_tasks(roles: &[Role], agent: &Found) -> Result<(), Failure> {
+    if !roles.contains(&Role::Master) {
+        return Err(Failure::new("--no-tasks needs a server with a master"));
+    }
+    if agent.ran_as.is_some() && !agent.has_no_resources() {
+        return Err(Failure::new("this host's agent may have tasks and volumes").hint(
+            "leave out --no-tasks; `meros agent drain` moves them away, and keeps new ones off it",
+        ));
+    }
+    Ok(())
 }
 
 fn address(
@@ -269,7 +300,13 @@ fn given(options: &Options, role: Role) -> Result<Vec<(String, String)>, Failure
             ],
             &options.master_flag,
         ),
-        Role::Agent => (vec![("HOSTNAME", options.hostname.clone())], &options.agent_flag),
+        Role::Agent => (
+            vec![
+                ("HOSTNAME", options.hostname.clone()),
+                ("RESOURCES", options.no_tasks.then(|| NO_RESOURCES.to_owned())),
+            ],
+            &options.agent_flag,
+        ),
         Role::Marathon => (Vec::new(), &options.marathon_flag),
         Role::Batch => (Vec::new(), &options.batch_flag),
         Role::Gateway => (Vec::new(), &options.gateway_flag),

@@ -89,8 +89,8 @@ pub(in crate::setup) fn add(
     }
     if all.contains_key(&Role::Gateway) && agent.is_none() {
         warnings.push(
-            "this host has no agent, and so no tunnel: its gateway sends requests to apps unencrypted. On a \
-             network that others can read, use --no-gateway, or keep the agent and run `meros agent deactivate`"
+            "this host has no agent, and so no tunnel: its gateway sends requests to apps unencrypted. \
+             With --no-tasks instead of --no-agent it gets the tunnel, and still runs no tasks"
                 .to_owned(),
         );
     }

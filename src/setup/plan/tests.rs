@@ -63,6 +63,7 @@ fn the_token_and_the_past_choose_the_roles() {
         (&[], "agent", &[Agent]),
         (&[Master, Marathon], "init", &[Master, Marathon]),
         (&[Master], "init --gateway", &[Master, Gateway]),
+        (&[Master], "init --no-tasks", &[Master, Agent]),
         (&[Marathon], "master", &[Marathon]),
         (&[Agent], "agent", &[Agent]),
     ] {
@@ -109,6 +110,7 @@ fn only_new_roles_get_networks_unless_they_are_asked_for() {
     for (before, lines, pool, joins) in [
         (&new, "init", default, true),
         (&new, "init --no-agent", default, false),
+        (&new, "init --no-agent;init --no-tasks;init --no-tasks;init --no-agent", default, true),
         (&new, "init --network-pool 10.9.0.0/16", Some("10.9.0.0/16"), true),
         (&new, "init --no-networks;init", None, false),
         (&new, "init --advertise fd00::1", None, false),
@@ -155,6 +157,8 @@ fn what_would_harm_the_host_or_have_no_effect_is_refused() {
         (&server, "init --advertise 10.0.0.2", "knows this host as 10.0.0.1"),
         (&host(PACKAGE, &Role::ALL, false), "master", "the master of another cluster"),
         (&server, "init --no-gateway", "has a gateway"),
+        (&server, "init --no-tasks", "may have tasks"),
+        (&new, "agent --no-tasks", "needs a server"),
         (&new, "agent --gateway", "needs a server"),
         (&new, "agent --no-agent", "needs the token for servers"),
         (&new, "agent --tls-names a", "tls-names is for the master"),

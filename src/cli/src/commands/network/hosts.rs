@@ -1,7 +1,9 @@
 //! The agents that take part in networks: for `meros network hosts`, `status` and `agent show`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
+use meros_draft::json::{items, text};
 use meros_web::attention::Problem;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -9,6 +11,7 @@ use serde_json::json;
 use super::OFF;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, State};
+use crate::cluster::routes::Routes;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
@@ -16,6 +19,8 @@ use crate::output::table::Table;
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Hosts {
     pub(super) enabled: bool,
+    #[serde(default)]
+    encrypted: bool,
     hosts: Vec<Host>,
 }
 
@@ -69,7 +74,9 @@ impl Hosts {
             let agent =
                 agents.iter().take_while(|_| !detail.is_empty()).find(|it| it.id == host.agent)?;
             let state = match (host.connected, &host.shortage) {
-                (false, _) if agent.state() != State::Active => return None,
+                (false, _) if !matches!(agent.state(), State::Active | State::NoResources) => {
+                    return None;
+                }
                 (false, _) => "disconnected",
                 (true, Some(_)) => "no subnet",
                 (true, None) => "failing",
@@ -82,6 +89,30 @@ impl Hosts {
             })
         });
         problems.collect()
+    }
+
+    /// The active gateways that would send requests to members in clear. Only those that are named by their address,
+    /// as after `meros init`, can be matched with a tunnel.
+    pub(crate) async fn gateways_without_tunnel(&self, master: &Api) -> Vec<Problem> {
+        if !self.encrypted || self.hosts.iter().all(|host| host.members == 0) {
+            return Vec::new();
+        }
+        // No app has this id, so the answer has no routes.
+        let Routes(answer) = Routes::of_app(master, "/").await;
+        let active = items(&answer["gateways"]).filter(|gateway| gateway["state"] == "active");
+        let exposed = active.map(|gateway| text(&gateway["hostname"])).filter(|name| {
+            name.parse().is_ok_and(|address: Ipv4Addr| !address.is_loopback())
+                && self.hosts.iter().all(|host| host.name() != *name)
+        });
+        let detail = "its host has no tunnel, so requests to apps cross the network in clear; on a \
+            server without an agent, `meros init --no-tasks` adds one";
+        let problem = |name: &str| Problem {
+            kind: "gateway",
+            name: name.to_owned(),
+            state: "unencrypted".to_owned(),
+            detail: detail.to_owned(),
+        };
+        exposed.map(problem).collect()
     }
 }
 
@@ -110,7 +141,7 @@ pub(super) async fn names(master: &Api) -> BTreeMap<String, String> {
 
 pub(super) async fn list(listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    let Hosts { enabled, hosts } = Hosts::read(&master).await?;
+    let Hosts { enabled, hosts, .. } = Hosts::read(&master).await?;
     if listing.format.is_data() {
         listing.format.print(&json!(hosts));
         return Ok(());

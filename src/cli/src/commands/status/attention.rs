@@ -81,7 +81,9 @@ pub(super) async fn find(
     all.extend(Quotas::read(master).await.attention());
     all.extend(agents.iter().filter_map(of_agent));
     // Mesos and earlier releases have no networks.
-    all.extend(findings.take("networks", Hosts::read(master).await, false).problems(agents));
+    let hosts = findings.take("networks", Hosts::read(master).await, false);
+    all.extend(hosts.problems(agents));
+    all.extend(hosts.gateways_without_tunnel(master).await);
     all.extend(items(&summary["frameworks"]).filter_map(of_framework));
     all.extend(missing_tokens(master, &summary).await);
     if let Ok(marathon) = marathon {
