@@ -121,7 +121,7 @@ pub fn run(
     })
 }
 
-/// Starts the role again if it finds damage in its store while it runs, because a start repairs that.
+/// Starts the role again if it finds damage in its store or logs while it runs, because a start repairs that.
 async fn run_and_repair(
     mut config: Config,
     work_dir: &WorkDir,
@@ -130,7 +130,7 @@ async fn run_and_repair(
     shutdown: CancellationToken,
     ready: oneshot::Sender<Bound>,
 ) -> Result<(), RunError> {
-    let mut ready = Some(ready);
+    let (mut ready, mut shortened) = (Some(ready), None);
     loop {
         let mut served = None;
         let on_ready = |bound| {
@@ -138,8 +138,15 @@ async fn run_and_repair(
             // The receiver may have been dropped.
             let _ = ready.take().map(|ready| ready.send(bound));
         };
-        let running =
-            run_role(config.clone(), work_dir, plugins.clone(), programs, &shutdown, on_ready);
+        let running = run_role(
+            config.clone(),
+            work_dir,
+            plugins.clone(),
+            programs,
+            &shutdown,
+            shortened.take(),
+            on_ready,
+        );
         let result = running.await;
         match (result, served) {
             (Err(RunError::Store(error @ StoreError::Damaged { .. })), Some(bound))
@@ -147,6 +154,10 @@ async fn run_and_repair(
             {
                 error!(%error, "the master starts again, to repair its state store");
                 (config.listen, config.init) = (bound.address, false);
+            }
+            (Err(RunError::Registry(LogError::LostEntries(group))), Some(bound)) => {
+                error!(group, "the master starts again, to repair a log that has lost entries");
+                (config.listen, config.init, shortened) = (bound.address, false, Some(group));
             }
             (result, _) => return result,
         }
@@ -159,6 +170,7 @@ async fn run_role(
     plugins: Plugins,
     programs: &Host,
     shutdown: &CancellationToken,
+    shortened: Option<&str>,
     on_ready: impl FnOnce(Bound) + Send,
 ) -> Result<(), RunError> {
     let (listener, bound) = server::listen(config.listen).await?;
@@ -184,10 +196,10 @@ async fn run_role(
         registry_version: config.registry_version,
         identities: identities.clone(),
     };
-    match shutdown.run_until_cancelled(raft::replace_if_damaged(work_dir, &info)).await {
-        Some(result) => result?,
-        None => return Ok(()),
-    }
+    let replacing = raft::replace_if_damaged(work_dir, &info, shortened);
+    let Some(replaced) = shutdown.run_until_cancelled(replacing).await else { return Ok(()) };
+    // Where no replacement is possible, the next leader sends the lost entries again.
+    let is_replaceable = replaced? || shortened.is_none();
     let (node, thread) = raft::open(work_dir, info.clone(), joins)?;
     let trust = node.read_state(|registry| registry.trust()).map_err(RunError::Failed)?;
     let is_certified = config.init || identities.borrow().is_some() || trust.borrow().is_some();
@@ -318,8 +330,10 @@ async fn run_role(
     info!(address = %bound.address, "the master is up");
     on_ready(bound);
 
+    let lost_entries = lost_entries(role.node.clone(), &store);
     let result = tokio::select! {
         result = role.run_until(shutdown) => result,
+        error = lost_entries, if is_replaceable => Err(error.into()),
         ended = &mut store_ended => {
             Err(ended.unwrap_or_else(|_| Err(StoreError::Died)).err().unwrap_or(StoreError::Died).into())
         }
@@ -501,6 +515,13 @@ async fn warn_without_leader(node: Node<Registry>) {
              masters`); a removed master joins again with --join and an empty work directory"
         );
     }
+}
+
+async fn lost_entries(registry: Node<Registry>, store: &StoreHandle) -> LogError {
+    LogError::LostEntries(tokio::select! {
+        () = registry.loses_entries() => raft::REGISTRY,
+        () = store.node().loses_entries() => raft::STORE,
+    })
 }
 
 async fn ended(leadership: &mut Option<Leadership>) -> EndReason {

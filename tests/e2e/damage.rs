@@ -168,9 +168,26 @@ async fn a_master_with_a_damaged_log_joins_again_unless_it_was_removed() {
     voters(&masters).await;
     assert_ne!(count(&file(first, "raft.damaged/store/log"), CHANGED), 0);
 
+    for name in ["registry/log", "registry/snapshot", "store/log", "store/snapshot"] {
+        masters[second].process.terminated().await;
+        fs::remove_file(file(second, &format!("raft/{name}"))).expect("it is there");
+        masters[second] = Role::listening(start(second)).await;
+        masters[second].process.logs("this master is replaced").await;
+        voters(&masters).await;
+    }
+
+    // Only the leader can tell that a valid log is an older one. Its other follower is away, so it counts on this one.
+    let (log, older) = (file(second, "raft/store/log"), home.join("older-log"));
+    fs::copy(&log, &older).expect("it is there");
+    let away = if leader(&masters).await == first { third } else { first };
+    masters[away].process.terminated().await;
+    rows.commit(Transaction::new().put("last", "yes")).await.expect("two are enough");
+    masters[away] = Role::listening(start(away)).await;
+    voters(&masters).await;
     masters[second].process.terminated().await;
-    fs::remove_file(file(second, "raft/registry/log")).expect("it is there");
+    fs::rename(older, log).expect("it is there");
     masters[second] = Role::listening(start(second)).await;
+    masters[second].process.logs("this master is replaced").await;
     let after = voters(&masters).await;
     assert_eq!(after.iter().filter(|id| before.contains(id)).count(), 1, "{before:?} {after:?}");
 

@@ -28,6 +28,11 @@ pub struct PersistedState {
 }
 
 impl PersistedState {
+    /// Whether its entries follow its snapshot without a gap, and include all that it knows to be committed.
+    pub fn is_whole(&self) -> bool {
+        Storage::new(self.clone()).is_ok()
+    }
+
     /// Creates a group with one member, whose state machine starts with `data`.
     pub fn founding(member: Member, data: bytes::Bytes) -> Self {
         // The log starts with a snapshot at index 1 instead of being empty. So every member that

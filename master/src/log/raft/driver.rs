@@ -10,12 +10,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-use meros_master_raft::{Committed, Group, MemberId, Progress, Role};
+use meros_master_raft::{BadMessage, Committed, Group, MemberId, Progress, Role};
 use meros_proto::raft::change::Kind;
 use meros_proto::raft::{Change, Member, Message, Snapshot};
 use meros_proto::time::Mono;
 use meros_runtime::clock::Clock;
 use tokio::sync::{oneshot, watch};
+use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::inbox::GroupInbox;
@@ -106,6 +107,8 @@ pub(super) struct Driver<M: StateMachine> {
     /// The growth of the log that triggers the next snapshot.
     log_bytes_max: usize,
     compacting: bool,
+    /// Cancelled when the leader counts on entries that this member no longer has.
+    pub(super) lost_entries: CancellationToken,
 }
 
 impl<M: StateMachine> Driver<M> {
@@ -137,6 +140,7 @@ impl<M: StateMachine> Driver<M> {
             active_members: watch::Sender::default(),
             log_bytes_max: log_bytes_max::<M>(snapshot),
             compacting: false,
+            lost_entries: CancellationToken::new(),
         }
     }
 
@@ -205,6 +209,9 @@ impl<M: StateMachine> Driver<M> {
         let from = message.from;
         if let Err(bad) = self.group.step(message) {
             warn!(from, %bad, "could not process a message from another master");
+            if bad == BadMessage::Lost {
+                self.lost_entries.cancel();
+            }
         }
     }
 

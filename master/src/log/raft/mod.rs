@@ -66,6 +66,9 @@ pub(crate) const STORE: &str = "store";
 pub enum LogError {
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The log of this group is shorter than the leader knows it.
+    #[error("the {0} log has lost entries")]
+    LostEntries(&'static str),
     /// The other masters don't take a new member for the damaged one.
     #[error(
         "a log is damaged ({damage}), and {refusal}. `meros master remove` this one if they still list it, \

@@ -279,6 +279,13 @@ impl<M: StateMachine> Node<M> {
         self.status.clone()
     }
 
+    /// Returns when the leader counts on entries that this member no longer has. No checksum shows that a log was cut
+    /// short, or put back from an older copy.
+    pub(crate) async fn loses_entries(self) {
+        let lost = self.shared.lock().map(|driver| driver.lost_entries.clone()).unwrap_or_default();
+        lost.cancelled().await;
+    }
+
     /// The current and future membership.
     pub(crate) fn membership(&self) -> watch::Receiver<Membership> {
         self.membership.clone()

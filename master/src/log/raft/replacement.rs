@@ -28,20 +28,22 @@ const NEW_GROUPS: &str = "raft.new";
 const DAMAGED_GROUPS: &str = "raft.damaged";
 
 /// Waits for the other masters if there is damage. Does nothing if they are too few to repair it: opening the
-/// groups reports it then.
+/// groups reports it then. `shortened` is a group that has lost entries. Returns whether the members are replaced.
 ///
 /// # Errors
 /// The masters refuse the replacement, or the file system refuses something.
 pub(crate) async fn replace_if_damaged(
     work_dir: &WorkDir,
     info: &MemberInfo,
-) -> Result<(), LogError> {
+    shortened: Option<&str>,
+) -> Result<bool, LogError> {
     let (groups, new_groups) = (work_dir.file(GROUPS), work_dir.file(NEW_GROUPS));
     if !groups.exists() && new_groups.exists() {
-        return Ok(move_folder(&new_groups, groups)?);
+        move_folder(&new_groups, groups)?;
+        return Ok(true);
     }
-    let Some((damage, intact)) = find_damage(work_dir) else { return Ok(()) };
-    let Some(peers) = peers_with_a_majority(&intact) else { return Ok(()) };
+    let Some((damage, intact)) = find_damage(work_dir, shortened) else { return Ok(false) };
+    let Some(peers) = peers_with_a_majority(&intact) else { return Ok(false) };
     error!(%damage, "a log is damaged; this master joins the others again, under a new id");
 
     let id = create_successor(&new_groups.join(REGISTRY))?;
@@ -51,26 +53,35 @@ pub(crate) async fn replace_if_damaged(
     move_folder(&groups, work_dir.file(DAMAGED_GROUPS))?;
     move_folder(&new_groups, groups)?;
     info!(id, "this master is replaced, and gets the logs from the leader");
-    Ok(())
+    Ok(true)
 }
 
 /// What is wrong with the files of one group, and the content of the other's. If the cause is a later release's
 /// format, the leader refuses this release.
-fn find_damage(work_dir: &WorkDir) -> Option<(String, PersistedState)> {
-    match [REGISTRY, STORE].map(|group| saved(&folder(work_dir, group), group)) {
-        [Ok(Some(intact)), Err(error)] | [Err(error), Ok(Some(intact))] => match error {
-            StorageError::Damaged { path, why, .. }
-            | StorageError::Inconsistent { path, why }
-            | StorageError::File(OpenError::Foreign { path, why }) => {
-                Some((format!("{}: {why}", path.display()), intact))
+fn find_damage(work_dir: &WorkDir, shortened: Option<&str>) -> Option<(String, PersistedState)> {
+    let inspect = |group| {
+        let folder = folder(work_dir, group);
+        let (path, why) = match saved(&folder, group) {
+            Ok(Some(saved)) if saved.is_whole() && shortened != Some(group) => {
+                return Some(Ok(saved));
             }
-            // It may be readable next time.
-            StorageError::File(_) | StorageError::Io { .. } => None,
-        },
-        // The registry's member is always created first.
-        [Ok(None), Ok(Some(intact))] => {
-            Some((format!("{} has no log", folder(work_dir, REGISTRY).display()), intact))
-        }
+            Ok(Some(_)) => (folder, "entries are missing".to_owned()),
+            // The registry's member is always created first.
+            Ok(None) if group == REGISTRY || folder.join("snapshot").exists() => {
+                (folder, "the log is missing".to_owned())
+            }
+            Err(
+                StorageError::Damaged { path, why, .. }
+                | StorageError::Inconsistent { path, why }
+                | StorageError::File(OpenError::Foreign { path, why }),
+            ) => (path, why),
+            // It is new, or may be readable next time.
+            Ok(None) | Err(StorageError::File(_) | StorageError::Io { .. }) => return None,
+        };
+        Some(Err(format!("{}: {why}", path.display())))
+    };
+    match (inspect(REGISTRY)?, inspect(STORE)?) {
+        (Ok(intact), Err(damage)) | (Err(damage), Ok(intact)) => Some((damage, intact)),
         _ => None,
     }
 }
