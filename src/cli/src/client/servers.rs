@@ -24,7 +24,8 @@ const REDIRECTS_MAX: usize = 3;
 const REFUSAL_BYTES_MAX: usize = 16 << 20;
 
 /// Answers that mean that nothing was done for lack of a leader, so any request can be repeated.
-const NO_LEADER: [&str; 4] = [
+const NO_LEADER: [&str; 5] = [
+    "has no contact with the others",
     "No leader elected",
     "doesn't lead the state store",
     "Could not determine the current leader",
