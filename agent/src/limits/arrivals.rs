@@ -34,21 +34,28 @@ impl Arrival {
         Limited { arrival: self, stream, arrived_bytes: 0 }
     }
 
+    /// Refuses data of a known size before it begins. A program may allocate a whole file at once.
+    pub(crate) fn admit(&self, expected_bytes: u64) -> io::Result<()> {
+        self.check(0, expected_bytes)
+    }
+
     /// Returns why the data has to stop, when it has to. It is for data that another program writes.
     pub(crate) async fn until_refused(&self) -> io::Error {
         loop {
-            if let Err(refusal) = self.check(0) {
+            if let Err(refusal) = self.check(0, 0) {
                 return refusal;
             }
             self.limits.pause(Duration::MAX).await;
         }
     }
 
-    fn check(&self, arrived_bytes: u64) -> io::Result<()> {
+    fn check(&self, arrived_bytes: u64, expected_bytes: u64) -> io::Result<()> {
         if !self.limits.policy().enforce {
             return Ok(());
         }
-        let refusal = self.quota_refusal(arrived_bytes).or_else(|| self.disk_refusal());
+        let refusal = self
+            .quota_refusal(arrived_bytes + expected_bytes)
+            .or_else(|| self.disk_refusal(expected_bytes));
         refusal.map_or(Ok(()), |why| Err(io::Error::new(io::ErrorKind::QuotaExceeded, why)))
     }
 
@@ -67,11 +74,13 @@ impl Arrival {
         })
     }
 
-    fn disk_refusal(&self) -> Option<String> {
+    fn disk_refusal(&self, expected_bytes: u64) -> Option<String> {
         let (_, disk) = host::disk(&self.directory)?;
-        disk.is_short().then(|| {
+        let mut afterwards = disk;
+        afterwards.free.bytes = disk.free.bytes.saturating_sub(expected_bytes);
+        afterwards.is_short().then(|| {
             format!(
-                "the host's disk has no room for the data: its last {} MiB and {} inodes are kept for running tasks",
+                "the host's disk has no room for the data: {} MiB and {} inodes are free, and a reserve is kept for running tasks",
                 mib(disk.free.bytes),
                 disk.free.inodes
             )
@@ -84,7 +93,7 @@ impl<R: Read> Read for Limited<R> {
         let (count, steps) = (self.stream.read(buffer)?, self.arrived_bytes / STEP_BYTES);
         self.arrived_bytes += count as u64;
         if self.arrived_bytes / STEP_BYTES > steps {
-            self.arrival.check(self.arrived_bytes)?;
+            self.arrival.check(self.arrived_bytes, 0)?;
         }
         Ok(count)
     }
@@ -95,6 +104,15 @@ mod tests {
     use meros_usage_link::{NamespaceLimits, Policy};
 
     use super::*;
+
+    #[test]
+    fn data_that_would_fill_the_disk_is_refused_before_it_begins() {
+        let (limits, directory) = (Limits::default(), std::env::temp_dir());
+        limits.follow(Policy { enforce: true, ..Policy::default() });
+        let (_, disk) = host::disk(&directory).expect("it exists");
+        let refusal = Arrival { limits, directory, namespace: None }.admit(disk.total.bytes);
+        assert_eq!(refusal.map_err(|error| error.kind()), Err(io::ErrorKind::QuotaExceeded));
+    }
 
     #[test]
     fn a_stream_stops_at_an_enforced_quota_unless_it_replaces_data() {

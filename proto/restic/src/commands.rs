@@ -94,6 +94,12 @@ impl Restic {
         Ok(Saved { snapshot, bytes, warning: None })
     }
 
+    /// The bytes of the snapshot with this id, including holes.
+    pub async fn size(&self, id: &str) -> Result<u64, String> {
+        let found = self.snapshots().await?.into_iter().find(|snapshot| snapshot.id == id);
+        self.size_of(&found.ok_or("the snapshot no longer exists")?).await
+    }
+
     /// Without a tag that tells, this reads all folders of the snapshot.
     pub(crate) async fn size_of(&self, snapshot: &Snapshot) -> Result<u64, String> {
         if let Some(bytes) = snapshot.bytes() {

@@ -45,6 +45,7 @@ impl Volumes {
         let key = record.key();
         let replaces = self.folder.run(move |folder| Ok(has_data(folder, &key))).await?;
         let arrival = self.arrival((!replaces).then(|| record.key().0));
+        arrival.admit(restic.size(snapshot).await?).map_err(|refusal| refusal.to_string())?;
         let has_holes = tokio::select! {
             biased;
             refusal = arrival.until_refused() => return Err(refusal.to_string()),
