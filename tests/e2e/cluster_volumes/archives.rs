@@ -35,6 +35,10 @@ async fn data_gets_to_another_agent_whole_or_not_at_all() {
     fs::write(&damaged, compressed).expect("it is ours");
     let bound = "volume create bound --opt type=none --opt o=bind --opt device=/srv";
     check(&meros(home, master, bound).await, 0, &[]);
+    let line = format!("volume import failed {cut} --agent 127.0.0.1");
+    check(&meros(home, master, &line).await, 1, &["incomplete"]);
+    assert!(!meros(home, master, "volume list -q").await.stdout.contains("failed"));
+    check(&meros(home, master, "volume create copy").await, 0, &[]);
     for (line, why) in [
         (format!("import copy {whole}"), "2 agents could get the data"),
         (format!("import db {whole}"), "has data already"),

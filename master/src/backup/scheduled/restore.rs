@@ -94,7 +94,10 @@ async fn choose_agent(
     {
         return Ok(agent);
     }
-    match &agents::find(api, wish.agent.as_deref()).await?[..] {
+    let mut found = agents::find(api, wish.agent.as_deref()).await?;
+    found.retain(|agent| !agent.spec.resources.is_empty());
+    match &found[..] {
+        [] => Err("the agent has no resources, so no task could use the volume there".to_owned()),
         [agent] => Ok(Arc::clone(agent)),
         all => Err(format!("{} agents could get the data: give one's id with --agent", all.len())),
     }

@@ -142,18 +142,31 @@ pub(super) async fn import(
     };
     let home = existing.as_ref().and_then(|it| it.volume_status().agent).map(|it| it.id);
     let agent = choose(&place, agent.or(home).as_deref()).await?;
-    let title = match existing {
+    if agent.state() == State::NoResources {
+        return Err(Failure::new(
+            "the agent has no resources, so no task could use the volume there",
+        ));
+    }
+    let title = match &existing {
         Some(volume) => volume.key.to_string(),
         None => volumes.create(&name, json!({})).await?.key.to_string(),
     };
     let options = [("host_owners", if host_owners { "true" } else { "false" })];
-    let (session, outcome) = open("volume-in", &name, &agent, &place, &options).await?;
     let write = move |writer| match input {
         Some(file) => decompress(BufReader::with_capacity(PIECE_BYTES, file), writer),
         None => decompress(io::stdin().lock(), writer),
     };
-    let sent = with_progress("importing", send_archive(&session, outcome, &title, write)).await;
-    sent.map_err(|it| it.or_hint("repeat the import before a task uses the volume"))?;
+    let sending = async {
+        let (session, outcome) = open("volume-in", &name, &agent, &place, &options).await?;
+        with_progress("importing", send_archive(&session, outcome, &title, write)).await
+    };
+    if let Err(failure) = sending.await {
+        // An empty volume of the name would tell Marathon that an app may start empty.
+        if existing.is_none() && volumes.delete(&name).await.is_ok() {
+            return Err(failure);
+        }
+        return Err(failure.or_hint("repeat the import before a task uses the volume"));
+    }
     outln!("{title} is imported on agent {}", crate::output::terminal::escape(&agent.title()));
     Ok(())
 }
