@@ -44,6 +44,8 @@ pub enum Progress {
 pub struct Follower {
     events: Option<Events>,
     pulls: Pulls,
+    /// The failed attempts to fetch that each app had when it was first seen.
+    earlier_fetches: BTreeMap<String, u64>,
     /// The absolute ids of the apps that the change is about.
     apps: BTreeSet<String>,
     /// What they waited for at the last look, and all such lines that were printed.
@@ -73,6 +75,7 @@ impl Follower {
             progress,
             began: Instant::now(),
             failures: BTreeMap::new(),
+            earlier_fetches: BTreeMap::new(),
             failed_starts: FailedStarts::default(),
             may_give_up: false,
         }
@@ -239,11 +242,14 @@ impl Follower {
     }
 
     /// Fails if `deployment` keeps the old instances of an app because agents can't get its new images or files.
-    fn check_fetches(&self, state: &AppState, deployment: &Value) -> Result<(), Failure> {
+    fn check_fetches(&mut self, state: &AppState, deployment: &Value) -> Result<(), Failure> {
         let id = state.id();
         let progress = items(&deployment["progress"]).find(|it| it["app"] == id);
         let Some(failure) = progress.map(|it| &it["failure"]) else { return Ok(()) };
-        if failure["attempts"].as_u64() < Some(FETCH_ATTEMPTS_MAX) {
+        let attempts = failure["attempts"].as_u64().unwrap_or(0);
+        // An attempt before this command may have lacked what the user has corrected since, such as a password.
+        let earlier = *self.earlier_fetches.entry(id.to_owned()).or_insert(attempts);
+        if attempts < FETCH_ATTEMPTS_MAX || attempts == earlier {
             return Ok(());
         }
         let why = escape(text(&failure["message"]));

@@ -19,7 +19,7 @@ use super::settings::{PREFERENCE, Settings, preference, resources, warn};
 use super::{Change, read_app, rollback};
 use crate::client::api::Api;
 use crate::cluster::statuses::Kind;
-use crate::commands::registry_auth::Login;
+use crate::commands::registry_auth::{self, Login};
 use crate::failure::Failure;
 
 /// What changes.
@@ -210,6 +210,11 @@ pub(super) async fn run(scope: Scope, mut flags: Flags) -> Result<(), Failure> {
     }
     let is_new_route = request.path == group::WITH_PODS;
     let made = change.make(ChangeRequest { name_field: &name_field, ..request }).await;
+    if made.is_err() && edits.iter().any(|edit| edit.login.is_some()) {
+        let how = "this login has replaced any earlier one, also for a rollback; if the old image \
+            needs another, send that one again";
+        warn(registry_auth::OPTION, how);
+    }
     made.map_err(|failure| match is_new_route && failure.has_status(StatusCode::NOT_FOUND) {
         true => failure.hint("a group with pods needs a Marathon of Meros 0.3.0 or later"),
         false => failure,
