@@ -148,7 +148,8 @@ impl Start<'_> {
             pool: (backup.is_none() && !(request.is_ready && options.foreground))
                 .then(|| host_probes::network_pool(wanted)),
         };
-        let warnings = networks::add(&request, &found, abilities, &mut all)?;
+        let mut warnings = networks::add(&request, &found, abilities, &mut all)?;
+        warnings.extend(plan::outdated_options(options, &found));
         if let Some(invitation) = invitation {
             self.check_invitation(invitation).await?;
         }

@@ -44,8 +44,10 @@ pub(super) struct Found {
 }
 
 impl Found {
-    fn has_no_resources(&self) -> bool {
-        self.own.as_ref().and_then(|own| own.get("RESOURCES")) == Some(NO_RESOURCES)
+    /// Whether an agent has run with resources.
+    fn runs_tasks(&self) -> bool {
+        let resources = self.own.as_ref().and_then(|own| own.get("RESOURCES"));
+        self.ran_as.is_some() && resources != Some(NO_RESOURCES)
     }
 }
 
@@ -57,6 +59,28 @@ pub(super) struct Request<'a> {
     pub(super) route_address: IpAddr,
     /// Whether the host has worked as a member before.
     pub(super) is_ready: bool,
+}
+
+impl Request<'_> {
+    /// The command that runs at each boot may be older than a change of the host, and must start its roles anyway.
+    fn is_boot(&self) -> bool {
+        self.is_ready && self.options.foreground
+    }
+}
+
+/// Warnings of the options of a boot that have no effect.
+pub(super) fn outdated_options(options: &Options, found: &BTreeMap<Role, Found>) -> Vec<String> {
+    let all = [
+        (options.no_agent && found[&Role::Agent].own.is_some(), "--no-agent", "has an agent"),
+        (options.no_tasks && found[&Role::Agent].runs_tasks(), "--no-tasks", "runs tasks"),
+        (
+            options.no_gateway && found[&Role::Gateway].own.is_some(),
+            "--no-gateway",
+            "has a gateway",
+        ),
+    ];
+    let outdated = all.into_iter().filter(|(is_outdated, ..)| *is_outdated);
+    outdated.map(|(_, option, why)| format!("{option} has no effect: this host {why}")).collect()
 }
 
 /// The own settings of each role that the host is to run. `found` has all roles.
@@ -72,7 +96,7 @@ pub(super) fn plan(
         roles.push(Role::Gateway);
     }
     if request.options.no_tasks {
-        check_no_tasks(&roles, &found[&Role::Agent])?;
+        check_no_tasks(request, &roles, &found[&Role::Agent])?;
         roles.extend(Some(Role::Agent).filter(|agent| !roles.contains(agent)));
     }
     let address = address(request, &roles, found)?;
@@ -100,6 +124,9 @@ pub(super) fn plan(
         let founds = request.invitation.is_none() && found.own.is_none() && found.ran_as.is_none();
         if role == Role::Master && founds && found.operators.get(ENFORCE_QUOTAS).is_none() {
             own.set(ENFORCE_QUOTAS, true);
+        }
+        if role == Role::Agent && request.options.no_tasks && !found.runs_tasks() {
+            own.set("RESOURCES", NO_RESOURCES);
         }
         enrol(&mut own, role, found, request.invitation);
         for (name, value) in given {
@@ -140,13 +167,8 @@ fn roles(request: &Request<'_>, found: &BTreeMap<Role, Found>) -> Result<Vec<Rol
         Some(_) if has_own_master && !master.has_certificate => {
             refuse("has the master of another cluster")
         }
-        // The command that runs at each boot may be older than `--no-tasks`.
-        _ if request.options.no_agent
-            && has.contains(&Role::Agent)
-            && !found[&Role::Agent].has_no_resources() =>
-        {
-            refuse("has an agent")
-        }
+        _ if serves && request.is_boot() => Ok(has),
+        _ if request.options.no_agent && has.contains(&Role::Agent) => refuse("has an agent"),
         _ if request.options.no_gateway && has.contains(&Role::Gateway) => refuse("has a gateway"),
         _ if serves => Ok(has),
         _ => Ok(Role::ALL
@@ -157,13 +179,13 @@ fn roles(request: &Request<'_>, found: &BTreeMap<Role, Found>) -> Result<Vec<Rol
     }
 }
 
-fn check_no_tasks(roles: &[Role], agent: &Found) -> Result<(), Failure> {
+fn check_no_tasks(request: &Request<'_>, roles: &[Role], agent: &Found) -> Result<(), Failure> {
     if !roles.contains(&Role::Master) {
         return Err(Failure::new("--no-tasks needs a server with a master"));
     }
-    if agent.ran_as.is_some() && !agent.has_no_resources() {
+    if agent.runs_tasks() && !request.is_boot() {
         return Err(Failure::new("this host's agent may have tasks and volumes").hint(
-            "leave out --no-tasks; `meros agent drain` moves them away, and keeps new ones off it",
+            "an agent keeps its resources; instead, `meros agent drain` keeps all tasks off it",
         ));
     }
     Ok(())
@@ -300,13 +322,7 @@ fn given(options: &Options, role: Role) -> Result<Vec<(String, String)>, Failure
             ],
             &options.master_flag,
         ),
-        Role::Agent => (
-            vec![
-                ("HOSTNAME", options.hostname.clone()),
-                ("RESOURCES", options.no_tasks.then(|| NO_RESOURCES.to_owned())),
-            ],
-            &options.agent_flag,
-        ),
+        Role::Agent => (vec![("HOSTNAME", options.hostname.clone())], &options.agent_flag),
         Role::Marathon => (Vec::new(), &options.marathon_flag),
         Role::Batch => (Vec::new(), &options.batch_flag),
         Role::Gateway => (Vec::new(), &options.gateway_flag),

@@ -110,7 +110,7 @@ fn only_new_roles_get_networks_unless_they_are_asked_for() {
     for (before, lines, pool, joins) in [
         (&new, "init", default, true),
         (&new, "init --no-agent", default, false),
-        (&new, "init --no-agent;init --no-tasks;init --no-tasks;init --no-agent", default, true),
+        (&new, "init --no-agent;init --no-tasks;init --no-tasks", default, true),
         (&new, "init --network-pool 10.9.0.0/16", Some("10.9.0.0/16"), true),
         (&new, "init --no-networks;init", None, false),
         (&new, "init --advertise fd00::1", None, false),
@@ -170,5 +170,22 @@ fn what_would_harm_the_host_or_have_no_effect_is_refused() {
     ] {
         let refusal = after(host.clone(), line).expect_err(line);
         assert!(refusal.contains(why), "{line}: {refusal}");
+    }
+}
+
+#[test]
+fn the_command_of_a_boot_undoes_no_later_change_and_warns() {
+    for (option, change) in [
+        ("--no-agent", "--no-tasks"),
+        ("--no-tasks", "--agent-flag resources="),
+        ("--no-gateway", "--gateway"),
+    ] {
+        let boot = format!("init --foreground {option}");
+        let first = after(host("", &[], false), &boot).expect(option);
+        let changed = after(first, &format!("init {change}")).expect(change);
+        let booted = after(changed.clone(), &boot).expect(option);
+        assert!(Role::ALL.iter().all(|role| booted[role].own == changed[role].own), "{option}");
+        let warnings = outdated_options(&Line::parse_from(boot.split(' ')).options, &changed);
+        assert!(matches!(&warnings[..], [only] if only.starts_with(option)), "{warnings:?}");
     }
 }
