@@ -126,7 +126,8 @@ class Quotas(Hosts):
     def fail_to_import(self, team: str, host: Host, mib: int) -> str:
         """Returns the refusal. The file is a hole only at the sender."""
         pack = f"cd {self.one.folder}; truncate -s {mib}M zeros; (tar c zeros || :)"
-        return self.one.run(f"{pack} | (! MEROS_TOKEN={self.tokens[team]} {MEROS} volume import dump - -n {team} --agent {host.address} 2>&1)")
+        command = f"{MEROS} volume import dump - -n {team} --agent {host.address}"
+        return self.one.run(f"{pack} | (! MEROS_TOKEN={self.tokens[team]} {command} 2>&1)")
 
     def assert_causes_are_named(self) -> None:
         status = eventually(self.one, f"{MEROS} status -o wide | grep ' usage ' | grep -C99 'volume big is its largest'")

@@ -62,6 +62,9 @@ class Traffic(Hosts):
             self.assert_gateway_keeps_its_ports()
             meros(self.one, "app run --name everywhere --mode global --monitor 0s busybox sleep 600")
             self.assertCountEqual(tasks(self.one, "/everywhere").values(), [self.two.address, self.three.address])
+            self.assertIn("2 of 2", meros(self.one, "job run --every-agent -- true 2>&1"))
+            with self.assertRaisesRegex(AssertionError, "has no resources"):
+                meros(self.one, f"volume import a /dev/null --agent {self.one.address}")
             self.assertEqual(self.two.run(f"cat {CLOSE_WAIT}"), "3600\n")
             self.one.run(f"kill -STOP {self.one.children(SETUP)['master']}")
             self.assertNotIn(SECRET, self.capture(self.request))

@@ -55,6 +55,7 @@ impl OperatorClient {
             .filter_map(|agent| agent.agent_info.as_ref());
         usable
             .chain(&all.recovered_agents)
+            .filter(|info| !info.resources.is_empty())
             .map(|info| {
                 Ok(Agent::new(
                     AgentId::from_proto(info.id.as_ref())?,
