@@ -33,8 +33,9 @@ services:
       - data:/data
       - log:/datalog
     healthcheck:
-      # A server has a mode only as part of a majority.
-      test: echo srvr | nc -w 3 localhost 2181 | grep Mode
+      # A server has a mode only as part of a majority. It doesn't sync its first snapshot, and wouldn't start again if a
+      # power failure lost that.
+      test: echo srvr | nc -w 3 localhost 2181 | grep Mode && sync /data/version-2/snapshot.*
       interval: 10s
       start_interval: 1s
       start_period: 5m
