@@ -232,6 +232,35 @@ async fn a_single_master_stops_and_names_the_remedy() {
 }
 
 #[tokio::test]
+async fn a_single_master_that_lacks_a_file_does_not_begin_anew() {
+    let home = Home::new();
+    let (work_dir, aside) = (home.join("master"), home.join("aside"));
+    let file = |name: &str| format!("{work_dir}/raft/{name}");
+    let start = async || Role::start(&home, "master", &["--work-dir", &work_dir]).await;
+
+    // What a crash during the first start leaves is no damage.
+    start().await.stop().await;
+    fs::remove_dir_all(file("store")).expect("it is there");
+    fs::rename(file("registry/log"), file("registry/first-log")).expect("it is there");
+    let master = start().await;
+    let rows = store(&master.address(), "test");
+    rows.commit(Transaction::new().put("cmd", WRITTEN)).await.expect("it is written");
+    master.stop().await;
+
+    let line = ["master", "--ip", "127.0.0.1", "--port", "0", "--work-dir", &work_dir];
+    for name in ["registry", "registry/log", "registry/snapshot", "store/log", "store/snapshot"] {
+        fs::rename(file(name), &aside).expect("it is there");
+        let group = name.split('/').next().expect("it has a first part");
+        check(&Process::run(&home, &line).await, 3, &[&file(group), "restore a backup"]);
+        assert!(!Path::new(&file(name)).exists(), "{name} was made anew");
+        fs::rename(&aside, file(name)).expect("it is there");
+    }
+    let master = start().await;
+    assert_eq!(command(&store(&master.address(), "test")).await, WRITTEN);
+    master.stop().await;
+}
+
+#[tokio::test]
 async fn marathon_refuses_a_damaged_file() {
     let roles = Roles::start(0).await;
     let mut marathon = roles.marathon().await;

@@ -90,8 +90,13 @@ pub(crate) fn open(
     joins: bool,
 ) -> Result<(Node<Registry>, JoinHandle<()>), LogError> {
     meros_runtime::private::restrict(&work_dir.file(GROUPS));
+    let has_store = folder(work_dir, STORE).exists();
     let folder = folder(work_dir, REGISTRY);
     if !storage::MemberStorage::exists_in(&folder) {
+        // A store without a registry is what is left of a cluster, so this is no first start.
+        if storage::MemberStorage::has_lost_log(&folder) || (has_store && !joins) {
+            return Err(StorageError::missing_log(&folder).into());
+        }
         let id = new_member_id();
         let saved = if joins {
             PersistedState::joining(id)
@@ -115,6 +120,9 @@ pub(crate) fn folder(work_dir: &WorkDir, group: &str) -> PathBuf {
 pub(crate) fn saved(folder: &Path, group: &str) -> Result<Option<PersistedState>, StorageError> {
     match storage::MemberStorage::exists_in(folder) {
         true => Ok(Some(storage::MemberStorage::open(folder, group)?.1)),
+        false if storage::MemberStorage::has_lost_log(folder) => {
+            Err(StorageError::missing_log(folder))
+        }
         false => Ok(None),
     }
 }

@@ -67,9 +67,7 @@ fn find_damage(work_dir: &WorkDir, shortened: Option<&str>) -> Option<(String, P
             }
             Ok(Some(_)) => (folder, "entries are missing".to_owned()),
             // The registry's member is always created first.
-            Ok(None) if group == REGISTRY || folder.join("snapshot").exists() => {
-                (folder, "the log is missing".to_owned())
-            }
+            Ok(None) if group == REGISTRY => (folder, "the log is missing".to_owned()),
             Err(
                 StorageError::Damaged { path, why, .. }
                 | StorageError::Inconsistent { path, why }

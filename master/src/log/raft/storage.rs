@@ -4,16 +4,22 @@
 //! that the snapshot includes already, which is harmless. The header of both files names the group,
 //! so that one group can't open another's files.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::{fs, io};
 
 use meros_master_raft::{MemberId, PersistedState, Write, truncate_and_append};
 use meros_proto::raft::{Ballot, Entry, Snapshot};
 use meros_runtime::durable::Durable;
 use meros_runtime::log_file::{LogFile, OpenError, Space};
+use meros_runtime::whole_file::sync_folder;
 
 use super::record::LogRecord;
+
+/// The log of a member that is being created. It tells an interrupted creation from a lost log.
+const FIRST_LOG: &str = "first-log";
+const REMEDY: &str = "If the other masters have a leader: `meros master remove` this one, and join it again \
+    with an empty work directory. Otherwise `meros master recover` one of them, or restore a backup";
 
 /// Why a member's files can't be used. Each message is one line for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -23,18 +29,19 @@ pub enum StorageError {
     File(OpenError),
     /// A checksum is wrong. The member has forgotten votes or entries that the others count on, so it must not
     /// continue under its id.
-    #[error(
-        "{} is damaged at byte {at} ({why}). If the other masters have a leader: `meros master remove` \
-         this one, and join it again with an empty work directory. Otherwise `meros master recover` \
-         one of them, or restore a backup",
-        .path.display()
-    )]
+    #[error("{} is damaged at byte {at} ({why}). {REMEDY}", .path.display())]
     Damaged { path: PathBuf, at: u64, why: String },
     #[error("{}: {error}", .path.display())]
     Io { path: PathBuf, error: io::Error },
     /// The files contradict each other.
-    #[error("{}: {why}; remove this master from the others and let it join anew", .path.display())]
+    #[error("{}: {why}. {REMEDY}", .path.display())]
     Inconsistent { path: PathBuf, why: String },
+}
+
+impl StorageError {
+    pub(super) fn missing_log(folder: &Path) -> Self {
+        Self::Inconsistent { path: folder.to_owned(), why: "the log is missing".to_owned() }
+    }
 }
 
 impl From<OpenError> for StorageError {
@@ -68,6 +75,12 @@ impl MemberStorage {
         folder.join("log").exists()
     }
 
+    /// Whether a member has existed in `folder`, and its log is gone.
+    pub(super) fn has_lost_log(folder: &Path) -> bool {
+        let exists = |name| folder.join(name).exists();
+        exists("snapshot") && !exists("log") && !exists(FIRST_LOG)
+    }
+
     /// Creates the files of a new member.
     pub(super) fn create(
         folder: &Path,
@@ -76,12 +89,14 @@ impl MemberStorage {
     ) -> Result<(), StorageError> {
         let io = |error| StorageError::Io { path: folder.to_owned(), error };
         meros_runtime::private::make_folder(folder).map_err(io)?;
+        let (first_log, log) = (folder.join(FIRST_LOG), folder.join("log"));
+        let records = records(saved.member, saved.ballot, saved.entries.clone());
+        LogFile::replace(&first_log, &log_name(group), &records).map_err(io)?;
         if saved.snapshot.index > 0 {
             Snapshots::of(folder, group, 0).write(&saved.snapshot).map_err(io)?;
         }
         // The log is last, because its existence makes the member exist.
-        let records = records(saved.member, saved.ballot, saved.entries.clone());
-        LogFile::replace(&folder.join("log"), &log_name(group), &records).map_err(io)
+        fs::rename(first_log, &log).and_then(|()| sync_folder(&log)).map_err(io)
     }
 
     pub(super) fn open(folder: &Path, group: &str) -> Result<(Self, PersistedState), StorageError> {
