@@ -128,6 +128,8 @@ impl Marathon {
         self.retire_broken(now, target, old_min_at(stage), out);
 
         let (census, revisions) = (self.census(target), self.reconciler.of(&target.id));
+        // A canary may be among the instances that were just stopped.
+        stage.proven = stage.proven.min(census.new.up);
         let Allowance { total, is_standby, .. } = stage.allowance;
         // An old one was ready long ago; a new one must be, before another goes for it.
         let situation = Situation {
