@@ -141,7 +141,10 @@ impl Marathon {
             Timer::ScaleCheck => self.check_all_apps(now),
             Timer::RefillTokens => self.refill_tokens(now),
             Timer::TokensBack => self.use_returned_tokens(),
-            Timer::Revive(_) => {}
+            Timer::EndedDrains if self.connection.is_settled(now.mono) => {
+                self.forget_ended_drains(now, out);
+            }
+            Timer::EndedDrains | Timer::Revive(_) => {}
             Timer::NoRoom(app, _)
             | Timer::Rebalance(app)
             | Timer::Successor(app)

@@ -12,6 +12,7 @@ use meros_proto::ids::TaskId;
 use meros_proto::time::Now;
 use meros_service_core::{AgentState, Eviction, EvictionReason, eviction_answers};
 
+use crate::connection::SETTLES_IN;
 use crate::instances::{Instance, InstanceId};
 use crate::output::Effect;
 use crate::path_id::PathId;
@@ -127,8 +128,14 @@ impl Marathon {
         };
         let leaving = self.instances.leaving().filter_map(|id| self.instances.get(id));
         let staying = leaving.filter(|it| is_drained(it) && may_stay(it));
-        for id in staying.map(|it| it.id.clone()).collect::<Vec<_>>() {
-            self.keep_instance(now, &id, out);
+        for instance in staying.cloned().collect::<Vec<_>>() {
+            let is_replaced = self.successor_of(&instance).is_some_and(|it| it.task.is_some());
+            if is_replaced && !self.connection.is_settled(now.mono) {
+                // The drain may have killed it while Marathon was away. Then its successor is all that runs.
+                self.timers.set(Timer::EndedDrains, now.mono + SETTLES_IN);
+            } else {
+                self.keep_instance(now, &instance.id, out);
+            }
         }
     }
 

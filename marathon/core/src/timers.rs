@@ -35,6 +35,8 @@ pub(crate) enum Timer {
     Review(PathId),
     /// The successor of an instance that leaves for this reason has waited long enough for room.
     NoRoom(PathId, Reason),
+    /// The master has had the time to report the tasks that a past drain has killed.
+    EndedDrains,
     /// An ordered app repeats a hook's request, or stops waiting for an instance that is down.
     Ordered(PathId),
     /// An app's pause after a useless move is over.

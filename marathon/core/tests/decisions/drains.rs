@@ -7,6 +7,7 @@ use meros_marathon_core::input::{Input, MasterEvent};
 use meros_marathon_core::instances::Instance;
 use meros_marathon_core::output::Call;
 use meros_proto::extension::call::Message;
+use meros_proto::v1::TaskState;
 use meros_service_core::AgentState::{Active, Draining, Recovered};
 use meros_service_core::{AgentState, Eviction, EvictionReason, ExtensionEvent};
 
@@ -122,6 +123,28 @@ fn an_instance_stays_however_marathon_learns_that_the_drain_is_over() {
         world.set_states(&[Active, Active]);
         world.run_for(60 * SECOND);
         assert!(world.runs(&all[0]) && world.master.launched.len() == 1, "{nth}");
+    }
+}
+
+#[test]
+fn a_new_leader_gives_up_a_launched_successor_only_when_it_knows_the_drained_task() {
+    for is_killed in [true, false] {
+        let (mut world, all) = stuck(app("/a", 1));
+        world.master.behaviour.sluggish = 1_000_000 * SECOND;
+        world.set_states(&[Draining, Active]);
+        world.run_for(5 * SECOND);
+        assert_eq!(world.master.launched.len(), 2);
+        world.restart();
+        world.run_for(SECOND);
+        world.set_states(&[Active, Active]);
+        if is_killed {
+            world.master.becomes(world.now, &task_of(&all[0]), TaskState::TaskKilled, None);
+        }
+        world.run_for(35 * SECOND);
+        let view = world.view();
+        let staying = Vec::from_iter(view.instances_of(&id("/a")).filter(|it| it.counts()));
+        assert!(matches!(staying[..], [it] if (it.id != all[0].id) == is_killed), "{staying:?}");
+        assert_eq!(world.master.launched.len(), 2);
     }
 }
 
