@@ -103,10 +103,9 @@ impl Candidate {
         self.has_placed = true;
     }
 
-    /// Notes that an offer didn't suit.
-    pub(super) fn reject(&mut self, choice: Choice, agent: &AgentId, is_too_small: bool) {
-        let finding =
-            (is_too_small && !choice.was_used).then_some((choice.rank, Finding::TooSmall));
+    /// Notes that an offer didn't suit. Without a `finding`, no other offer of its agent would.
+    pub(super) fn reject(&mut self, choice: Choice, agent: &AgentId, finding: Option<Finding>) {
+        let finding = finding.filter(|_| !choice.was_used).map(|it| (choice.rank, it));
         match (&mut self.survey, finding) {
             (Some(survey), Some((rank, finding))) => survey.update(agent, rank, finding),
             (Some(survey), None) => survey.remove(agent),

@@ -21,6 +21,8 @@ use super::explain::NoMatch;
 use super::launch::OpenOffer;
 use super::resources;
 use super::rooms::Room;
+use super::spread::is_partial;
+use super::survey::Finding;
 use crate::apps::RunSpec;
 use crate::connection::Change;
 use crate::instances::Instance;
@@ -142,7 +144,7 @@ impl Marathon {
             let Some(instance) = next.for_agent(&open.offer.agent) else {
                 // No instance is kept for an agent that lacks a driver.
                 if !next.among.is_empty() && self.agents.is_complete() {
-                    candidate.reject(choice, &open.offer.agent.id, false);
+                    candidate.reject(choice, &open.offer.agent.id, None);
                 }
                 if open.uses() == 0 && !open.explained.contains(&spec.id) {
                     let reasons = vec![NoMatch::NoCorrespondingReservationFound];
@@ -172,7 +174,11 @@ impl Marathon {
             };
             if self.agents.is_complete() {
                 let is_too_small = reasons.iter().all(|reason| reason.is_shortage());
-                candidate.reject(choice, &open.offer.agent.id, is_too_small);
+                let finding = match is_partial(&open.offer, self.agents.get(&open.offer.agent.id)) {
+                    true => Finding::Awaited,
+                    false => Finding::TooSmall,
+                };
+                candidate.reject(choice, &open.offer.agent.id, is_too_small.then_some(finding));
             }
             if !choice.was_used {
                 self.note_unused(now, open, &spec, reasons);

@@ -8,7 +8,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use meros_placement::Offer;
 use meros_proto::ids::AgentId;
+use meros_proto::resources::Resources;
 use meros_proto::time::{Mono, Now};
 use meros_service_core::KnownAgent;
 
@@ -24,6 +26,13 @@ use crate::version::Version;
 
 /// An app, and the revision of its waiting instances.
 pub(super) type SurveyKey = (PathId, Version);
+
+/// Whether the rest of an agent seems to be on offer to another framework. An agent is seldom out of ports, so an
+/// offer without any is what a task has just freed.
+pub(super) fn is_partial(offer: &Offer, agent: Option<&KnownAgent>) -> bool {
+    let has_ports = |all: &Resources| all.iter().any(|it| it.as_ranges().is_some());
+    !has_ports(&offer.resources) && agent.is_some_and(|it| has_ports(&it.total))
+}
 
 impl Marathon {
     /// Whether `instance` may go to an agent of `rank`, or should wait for a better one.
@@ -167,6 +176,9 @@ impl Marathon {
         let asked = self.connection.demand.listening_since(role).unwrap_or(now).max(active_since);
         match rooms.get(role, agent, asked) {
             Some(room) if candidate.needs.could_fit(&room.free) => Some(Finding::Awaited),
+            Some(room) if is_partial(&room.offer, self.agents.get(agent)) => {
+                (now < room.at + ALL_OFFERS_WAIT).then_some(Finding::Awaited)
+            }
             Some(room) => (now < room.at + SECOND_OFFER_WAIT).then_some(Finding::TooSmall),
             None => (now < asked + ALL_OFFERS_WAIT).then_some(Finding::Awaited),
         }

@@ -101,14 +101,21 @@ fn a_full_agent_delays_one_app_briefly_and_the_next_not_at_all() {
 
 #[test]
 fn an_agent_whose_offer_is_too_small_has_a_moment_to_offer_more() {
-    for (millis, counts) in [(100, [2, 2]), (300, [4, 0])] {
+    let (all_that_is_free, freed_by_a_task) =
+        ("cpus:0.01;mem:1;ports:[31000-31039]", "cpus:0.01;mem:1");
+    for (offered, millis, counts) in [
+        (all_that_is_free, 100, [2, 2]),
+        (all_that_is_free, 300, [4, 0]),
+        (freed_by_a_task, 1_400, [2, 2]),
+        (freed_by_a_task, 2_000, [4, 0]),
+    ] {
         let mut world = World::with_feed(1, 2);
-        world.master.leave(1, "cpus:0.01;mem:1");
+        world.master.leave(1, offered);
         world.put(app("/a", 4)).unwrap();
         world.run_for(Duration::from_millis(millis));
         world.master.leave(1, crate::master::TOTAL);
         world.run_until_deployed();
-        assert_eq!(world.counts("/a"), counts);
+        assert_eq!(world.counts("/a"), counts, "{offered} for {millis} ms");
     }
 }
 
