@@ -91,6 +91,8 @@ async fn get_state_equals_the_reads_of_its_parts() {
     let roles = Roles::start(1).await;
     let mut scheduler = Scheduler::subscribe(roles.master.api.address, framework()).await;
     let offer = scheduler.offer().await;
+    // The rest of the agent would be offered again between two reads.
+    scheduler.accepted(json!({"type": "SUPPRESS"})).await;
     scheduler.launch(&offer, "t", "exec sleep 1000").await;
     scheduler.status_of("TASK_RUNNING").await;
     for encoding in ENCODINGS {
