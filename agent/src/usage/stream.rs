@@ -84,23 +84,38 @@ async fn send(to: &Registration, core: &Mailbox, source: &mut Source) -> Result<
         return Ok(());
     };
     let interval = Duration::from_millis(interval_ms.into()).max(INTERVAL_MIN);
+    let limits = source.limits().cloned();
+    let following = async {
+        while let Some(SamplingSettings { policy, .. }) = answers.message().await? {
+            if let Some((limits, policy)) = limits.as_ref().zip(policy) {
+                limits.follow(policy);
+            }
+        }
+        Ok(())
+    };
+    // A Docker daemon takes seconds for a sample, and a new limit must not wait for that.
+    tokio::select! {
+        ended = following => ended,
+        () = keep_sampling(&queue, core, source, interval, salt) => Ok(()),
+    }
+}
+
+/// Returns when the stream has ended or the agent stops.
+async fn keep_sampling(
+    queue: &mpsc::Sender<AgentSamples>,
+    core: &Mailbox,
+    source: &mut Source,
+    interval: Duration,
+    salt: u64,
+) {
     // Spreads the agents over the interval.
     let phase = rand::random_range(Duration::ZERO..interval);
     let mut ticks = interval_at(Instant::now() + phase, interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        tokio::select! {
-            _ = ticks.tick() => {}
-            answer = answers.message() => {
-                let Some(SamplingSettings { policy, .. }) = answer? else { return Ok(()) };
-                if let Some((limits, policy)) = source.limits().zip(policy) {
-                    limits.follow(policy);
-                }
-                continue;
-            }
-        }
+        ticks.tick().await;
         let (Ok(room), Some(view)) = (queue.reserve().await, look::view(core).await) else {
-            return Ok(());
+            return;
         };
         room.send(match source {
             // Boxed, so that it takes no memory in each simulated agent.

@@ -82,7 +82,7 @@ async fn a_cluster_warns_until_enforcement_is_turned_on_and_then_evicts() {
     .await;
     check(&run("exec grows cat /proc/1/oom_score_adj").await, 0, &["600"]);
     // The eviction may end this command.
-    run("exec grows cp /v/a /v/b").await;
+    eprintln!("{:?}", run("exec grows cp /v/a /v/b").await);
     fails("grows", "must not grow, and the last such task was evicted: the volume small").await;
     check(&run("volume resize small 99m").await, 0, &[]);
     until("its next start", async || match run("exec grows ls /v/b").await {
