@@ -68,6 +68,7 @@ pub(crate) async fn open(
             raft::create(&folder, STORE, &PersistedState::joining(id))?;
         }
     }
+    raft::expect_store(work_dir)?;
     let (handle, ended) = match start(&folder, info.clone(), limits.clone()) {
         Err(StoreError::Damaged { path, damage }) => {
             let saved = raft::saved(&folder, STORE)?.unwrap_or_default();

@@ -41,6 +41,7 @@ use std::thread::JoinHandle;
 use meros_master_core::registry::State;
 use meros_master_raft::{MemberId, PersistedState};
 use meros_proto::raft::{Member, Snapshot};
+use meros_runtime::whole_file::sync_folder;
 use meros_runtime::work_dir::WorkDir;
 
 pub(crate) use driver::Membership;
@@ -60,6 +61,8 @@ pub(crate) use store_copy::StoreCopy;
 const GROUPS: &str = "raft";
 pub(crate) const REGISTRY: &str = "registry";
 pub(crate) const STORE: &str = "store";
+/// An empty file in the registry's folder. It tells a lost store from one that has yet to be created.
+const HAS_STORE: &str = "has-store";
 
 /// Each message is one line for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -118,13 +121,26 @@ pub(crate) fn folder(work_dir: &WorkDir, group: &str) -> PathBuf {
 
 /// Reads a member's files if they exist.
 pub(crate) fn saved(folder: &Path, group: &str) -> Result<Option<PersistedState>, StorageError> {
+    let has_existed = group == STORE && folder.with_file_name(REGISTRY).join(HAS_STORE).exists();
     match storage::MemberStorage::exists_in(folder) {
         true => Ok(Some(storage::MemberStorage::open(folder, group)?.1)),
-        false if storage::MemberStorage::has_lost_log(folder) => {
+        false if has_existed || storage::MemberStorage::has_lost_log(folder) => {
             Err(StorageError::missing_log(folder))
         }
         false => Ok(None),
     }
+}
+
+/// Records that the store's member exists. From then on, its absence is damage.
+pub(crate) fn expect_store(work_dir: &WorkDir) -> Result<(), StorageError> {
+    let path = folder(work_dir, REGISTRY).join(HAS_STORE);
+    if path.exists() {
+        return Ok(());
+    }
+    sync_folder(&folder(work_dir, STORE))
+        .and_then(|()| meros_runtime::private::write(&path, ""))
+        .and_then(|()| sync_folder(&path))
+        .map_err(|error| StorageError::Io { path, error })
 }
 
 /// Replaces a member's files by those of a new one.

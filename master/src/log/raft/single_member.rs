@@ -12,7 +12,7 @@ use meros_runtime::work_dir::WorkDir;
 
 use super::state_machine::StateMachine;
 use super::storage::{MemberStorage, StorageError};
-use super::{REGISTRY, Registry, folder, new_member_id};
+use super::{REGISTRY, Registry, STORE, folder, new_member_id, saved};
 
 pub(crate) fn has_registry(work_dir: &WorkDir) -> bool {
     MemberStorage::exists_in(&folder(work_dir, REGISTRY))
@@ -34,6 +34,8 @@ pub(crate) fn create_single(work_dir: &WorkDir, state: &State) -> Result<(), Sto
 /// its entries. Some of them may be uncommitted: only the lost masters knew that. Returns the
 /// registry, and where the previous files are.
 pub(crate) fn recover_as_single(work_dir: &WorkDir) -> Result<(State, PathBuf), StorageError> {
+    // The new member wouldn't know that a store is missing.
+    saved(&folder(work_dir, STORE), STORE)?;
     let groups = folder(work_dir, REGISTRY);
     let invalid = |why| StorageError::Inconsistent { path: groups.clone(), why };
     let (storage, saved) = MemberStorage::open(&groups, REGISTRY)?;
