@@ -174,11 +174,12 @@ impl Marathon {
             };
             if self.agents.is_complete() {
                 let is_too_small = reasons.iter().all(|reason| reason.is_shortage());
-                let finding = match is_partial(&open.offer, self.agents.get(&open.offer.agent.id)) {
-                    true => Finding::Awaited,
-                    false => Finding::TooSmall,
-                };
-                candidate.reject(choice, &open.offer.agent.id, is_too_small.then_some(finding));
+                let finding =
+                    || match is_partial(&open.offer, self.agents.get(&open.offer.agent.id)) {
+                        true => Finding::Awaited,
+                        false => Finding::TooSmall,
+                    };
+                candidate.reject(choice, &open.offer.agent.id, is_too_small.then(finding));
             }
             if !choice.was_used {
                 self.note_unused(now, open, &spec, reasons);

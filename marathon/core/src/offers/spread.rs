@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use meros_placement::Offer;
 use meros_proto::ids::AgentId;
-use meros_proto::resources::Resources;
 use meros_proto::time::{Mono, Now};
 use meros_service_core::KnownAgent;
 
@@ -30,8 +29,7 @@ pub(super) type SurveyKey = (PathId, Version);
 /// Whether the rest of an agent seems to be on offer to another framework. An agent is seldom out of ports, so an
 /// offer without any is what a task has just freed.
 pub(super) fn is_partial(offer: &Offer, agent: Option<&KnownAgent>) -> bool {
-    let has_ports = |all: &Resources| all.iter().any(|it| it.as_ranges().is_some());
-    !has_ports(&offer.resources) && agent.is_some_and(|it| has_ports(&it.total))
+    offer.resources.ports().is_empty() && agent.is_some_and(|it| !it.total.ports().is_empty())
 }
 
 impl Marathon {
