@@ -108,10 +108,7 @@ impl Role {
 
     /// Waits until a started role listens.
     pub(crate) async fn listening(mut process: Process) -> Self {
-        let line = process.logs(" address=").await;
-        let (_, address) = line.split_once(" address=").expect("it was looked for");
-        let address = address.split_whitespace().next().unwrap_or_default();
-        Self { api: Api::at(address), process }
+        Self { api: Api::at(&process.own_address().await), process }
     }
 
     /// Ends the role for good, an agent with its tasks. Checks that it stops gracefully and logged

@@ -122,6 +122,16 @@ impl Process {
         .await
     }
 
+    /// Waits until a role logs where it listens. The addresses of other masters are in quotes, and may come first.
+    pub(crate) async fn own_address(&mut self) -> String {
+        self.find("a log line with its address", |process| {
+            let log = process.stderr();
+            let own = log.split(" address=").skip(1).find(|it| !it.starts_with('"'))?;
+            Some(own.split_once(char::is_whitespace)?.0.to_owned())
+        })
+        .await
+    }
+
     async fn find(&mut self, what: &str, look: impl Fn(&Self) -> Option<String>) -> String {
         let line = self.line.clone();
         until(&format!("{what} of `{line}`"), async || {

@@ -53,7 +53,7 @@ has_ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
 
 # started ROLE OUTPUT: waits until the server that was just started in the background is ready.
 started() {
-    local pid=$! ready=' address='
+    local pid=$! ready=' address=[^"]'
     case $1 in dev | init) ready=Ctrl-C ;; esac
     echo $pid >"$STATE/$1-$pid.pid"
     ln -s "$2" "$STATE/$1-$pid.log"

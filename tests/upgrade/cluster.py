@@ -10,6 +10,7 @@ import collections
 import http.client
 import json
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -96,8 +97,9 @@ class Role:
 
     def _listens(self, offset: int) -> str | None:
         text = self.text(offset)
-        if " address=" in text:
-            return text.split(" address=", 1)[1].split()[0]
+        # The addresses of other masters are in quotes, and may come first.
+        if own := re.search(r' address=([^"\s]+)\s', text):
+            return own[1]
         if self.process.poll() is not None:
             raise Failure(f"{self.verb} ended with {self.process.returncode}:\n{text}")
         return None
