@@ -1,7 +1,8 @@
 //! The commands for an agent's containers and sandboxes, `port-forward` when an agent is silent, and ages after a failover.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -38,6 +39,30 @@ async fn containers_are_launched_and_ended_and_an_ended_task_s_sandbox_is_read()
         check(&shell(&dev, &format!("meros {line}")).await, code, words);
     }
     dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_slow_sender_of_input_gets_the_refusal_and_no_reset() {
+    let roles = Roles::start(1).await;
+    let input = json!({"type": "CONTAINER_ID", "container_id": {"value": "gone"}});
+    let call = json!({"type": "ATTACH_CONTAINER_INPUT", "attach_container_input": input});
+    let first = format!("{}\n{call}", call.to_string().len());
+    let pieces = vec![[b' '; 10_000]; 50];
+    let head = format!(
+        "POST /api/v1 HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Length: {}\r\n\
+         Content-Type: application/recordio\r\nMessage-Content-Type: application/json\r\n\r\n",
+        first.len() + pieces.as_flattened().len()
+    );
+    let mut connection = TcpStream::connect(roles.agents[0].address()).expect("it listens");
+    connection.write_all((head + &first).as_bytes()).expect("it is open");
+    for piece in pieces {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        connection.write_all(&piece).expect("it is still open");
+    }
+    let mut answer = String::new();
+    connection.read_to_string(&mut answer).expect("it isn't reset");
+    assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
+    roles.stop().await;
 }
 
 #[tokio::test]

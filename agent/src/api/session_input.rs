@@ -1,6 +1,7 @@
 //! ATTACH_CONTAINER_INPUT: the only call whose request is a stream.
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_util::stream::BoxStream;
@@ -18,6 +19,9 @@ use super::sessions::Input;
 use super::{Answer, Api, Request, operator};
 
 const RECORD_BYTES_MAX: usize = 1 << 20;
+/// A request with one piece of input is below this, and is read to its end within this time.
+const SHORT_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX;
+const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Chunks = BoxStream<'static, Result<Bytes, warp::Error>>;
 
@@ -28,7 +32,7 @@ impl Records {
     pub(super) fn new(
         body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send + 'static,
     ) -> Self {
-        let chunks = body.map_ok(|mut chunk| chunk.copy_to_bytes(chunk.remaining())).boxed();
+        let chunks = body.map_ok(|mut chunk| chunk.copy_to_bytes(chunk.remaining())).fuse().boxed();
         Self(Mutex::new((chunks, Decoder::new(RECORD_BYTES_MAX))))
     }
 
@@ -67,6 +71,19 @@ impl Api {
         request: &Request,
         records: &Records,
     ) -> Result<Answer, Answer> {
+        let answer = self.copy_input(request, records).await;
+        // Unread data would reset the connection, and a client that still writes would miss the answer.
+        let length = request.header("content-length").and_then(|it| it.parse::<usize>().ok());
+        if length.is_some_and(|length| length <= SHORT_BYTES_MAX) {
+            let mut rest = records.take_chunks().await;
+            let discarding = async { while let Some(Ok(_)) = rest.next().await {} };
+            // A client that has stalled gets the answer all the same.
+            let _ = tokio::time::timeout(SHORT_TIMEOUT, discarding).await;
+        }
+        answer
+    }
+
+    async fn copy_input(&self, request: &Request, records: &Records) -> Result<Answer, Answer> {
         let encoding = request
             .header("message-content-type")
             .and_then(Encoding::from_media_type)
@@ -106,11 +123,11 @@ impl Api {
             }
             Ok::<_, Answer>(())
         };
-        // A short request is read to its end even then: unread data would reset the connection.
+        // A request of unknown length gets a moment to finish even then.
         let ended = async {
             while output.recv().await.is_some() {}
             session.exit.wait().await;
-            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+            tokio::time::sleep(Duration::from_millis(500)).await;
         };
         tokio::select! {
             () = ended => {}
