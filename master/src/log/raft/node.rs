@@ -468,8 +468,13 @@ impl<M: StateMachine> Shared<M> {
         }
     }
 
+    /// Keeps the first cause: after another thread's failure, the group's own thread ends as if it had been stopped.
     fn end(&self, why: String) {
-        self.status.send_replace(RaftStatus::Ended(why));
+        self.status.send_modify(|status| {
+            if !matches!(status, RaftStatus::Ended(_)) {
+                *status = RaftStatus::Ended(why);
+            }
+        });
         self.inbox.close();
         self.progressed.notify_all();
     }
