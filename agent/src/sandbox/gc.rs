@@ -15,6 +15,7 @@ use std::{fs, io};
 use meros_agent_core::view::View;
 use meros_proto::spans;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW};
+use rustix::fs::{StatVfs, statvfs};
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -147,7 +148,7 @@ pub(crate) async fn run(
             let metrics = Arc::clone(&metrics);
             aside("old sandboxes", move || {
                 role::note_all(&disk, &view);
-                let stays = settings.delay_at(used(&disk));
+                let stays = settings.delay_at(statvfs(&disk).map_or(0.0, |it| used(&it)));
                 sweep(&metrics, sandboxes, &live(&view), stays, settings.sandboxes_max);
             })
             .await
@@ -168,10 +169,11 @@ fn live(view: &View) -> BTreeSet<String> {
 }
 
 /// The part of the disk's blocks or of its inodes that is used, whichever is greater; none if it doesn't say.
-fn used(work_dir: &Path) -> f64 {
-    let Ok(disk) = rustix::fs::statvfs(work_dir) else { return 0.0 };
+/// As for `df`, blocks that are reserved for root are neither used nor free.
+fn used(disk: &StatVfs) -> f64 {
+    let usable = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
     let part = |free: u64, all: u64| if all > 0 { 1.0 - free as f64 / all as f64 } else { 0.0 };
-    part(disk.f_bavail, disk.f_blocks).max(part(disk.f_favail, disk.f_files))
+    part(disk.f_bavail, usable).max(part(disk.f_favail, disk.f_files))
 }
 
 /// All sandboxes, of earlier ids of the agent too.
@@ -250,6 +252,16 @@ mod tests {
         let settings = Settings { delay: Duration::from_secs(100), ..Settings::default() };
         for (used, stays) in [(0.0, 90), (0.4, 50), (0.9, 0), (1.0, 0)] {
             assert_eq!(settings.delay_at(used).as_secs_f64().round() as u64, stays, "{used}");
+        }
+    }
+
+    #[test]
+    fn reserved_blocks_do_not_count_as_used() {
+        let mut disk = statvfs("/").expect("it is mounted");
+        (disk.f_blocks, disk.f_files) = (1_000, 0);
+        for (free, available, percent) in [(1_000, 950, 0), (750, 100, 71), (50, 0, 100)] {
+            (disk.f_bfree, disk.f_bavail) = (free, available);
+            assert_eq!((used(&disk) * 100.0).round() as u64, percent, "{free}, {available}");
         }
     }
 
