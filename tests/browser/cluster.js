@@ -37,6 +37,8 @@ export class Cluster {
       "--work-dir": `${this.folder}/${kind}-${this.roles.length}`,
       ...(kind === "master" ? {} : { "--master": new URL(this.urls.master).host }),
       ...(kind === "agent" ? { "--resources": "cpus:4;mem:8192;disk:20480;ports:[21000-22000]" } : {}),
+      // Ended tasks keep their files, also if the machine's disk is nearly full.
+      ...(kind === "agent" ? { "--gc-disk-headroom": "0" } : {}),
     };
     const missing = Object.entries(defaults).filter(([flag]) => !flags.includes(flag)).flat();
     const child = spawn(MEROS, [kind, ...missing, ...flags], { stdio: ["ignore", "ignore", "pipe"] });

@@ -63,6 +63,10 @@ impl Process {
         let mut arguments = Vec::from_iter(arguments.iter().map(ToString::to_string));
         if program.ends_with("meros") {
             add_task_ports(home, &mut arguments, &mut command);
+            if arguments.first().is_some_and(|verb| verb == "agent" || verb == "dev") {
+                // Ended tasks keep their files, also if the machine's disk is nearly full.
+                command.env("MEROS_GC_DISK_HEADROOM", "0");
+            }
         }
         command
             .args(&arguments)

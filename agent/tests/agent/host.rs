@@ -85,7 +85,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         volume_plugins_dir: None,
         plugins_dir: None,
         fetcher: FetcherSettings::default(),
-        gc: GcSettings::default(),
+        gc: GcSettings { headroom: 0.0, ..GcSettings::default() },
         quota: Default::default(),
         oversubscription: OversubscriptionSettings::default(),
         // What cgroups do is tested where they are made; here they would only need root.
