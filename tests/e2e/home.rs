@@ -6,6 +6,7 @@ mod ports;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use rustix::mount::{UnmountFlags, unmount};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -63,11 +64,9 @@ impl Home {
         let temporary: Vec<_> = temporary.filter_map(Result::ok).collect();
         assert!(temporary.is_empty(), "temporary files were left: {temporary:#?}");
     }
-}
 
-impl Drop for Home {
     /// Ends the processes that a failed test has left.
-    fn drop(&mut self) {
+    fn end_processes(&self) {
         let began = Instant::now();
         loop {
             let left = leftovers::processes_of(self.path());
@@ -80,5 +79,23 @@ impl Drop for Home {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
+    }
+
+    /// A mount point, such as the file of a host's network, would stop the directory's removal.
+    fn unmount_all(&self) {
+        // The test's thread may have a mount namespace of its own.
+        let mounts = std::fs::read_to_string("/proc/thread-self/mounts").unwrap_or_default();
+        let points = mounts.lines().rev().filter_map(|line| line.split(' ').nth(1));
+        for point in points.filter(|point| Path::new(point).starts_with(self.path())) {
+            // It may have gone with the one that contains it.
+            let _ = unmount(point, UnmountFlags::DETACH);
+        }
+    }
+}
+
+impl Drop for Home {
+    fn drop(&mut self) {
+        self.end_processes();
+        self.unmount_all();
     }
 }
