@@ -121,6 +121,10 @@ pub(super) fn begin(
     limits: Limits,
 ) -> Result<(), StoreError> {
     let mut replica = Replica::open(&folder.join(DATABASE), limits)?;
+    if replica.applied() < former.snapshot.index {
+        let found = former.snapshot.index + 1;
+        return Err(StoreError::Gap { found, applied: replica.applied() });
+    }
     let applied = replica.apply(former.committed().collect())?;
     replica.write(applied)?;
     // The new log starts where the database ends, so this can be repeated after a crash.

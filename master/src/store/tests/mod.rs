@@ -160,3 +160,15 @@ async fn a_restored_store_has_the_rows_but_no_leases_and_repeats_no_revision() {
         stop(restored).await;
     }
 }
+
+#[test]
+fn a_recovery_does_not_take_a_lost_database_for_an_empty_one() {
+    let dir = tempfile::tempdir().expect("a folder");
+    // The log was just truncated, so no entry shows the gap.
+    let mut former = PersistedState::default();
+    former.snapshot.index = 40;
+    let member = Member { id: 7, address: String::new() };
+    let begun = begin(dir.path(), member, &former, Limits::default());
+    assert!(matches!(begun, Err(super::StoreError::Gap { found: 41, applied: 0 })), "{begun:?}");
+    assert!(!dir.path().join("log").exists());
+}
