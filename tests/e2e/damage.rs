@@ -241,7 +241,7 @@ async fn a_single_master_that_lacks_a_file_does_not_begin_anew() {
     // What a crash during the first start leaves is no damage.
     start().await.stop().await;
     fs::remove_dir_all(file("store")).expect("it is there");
-    fs::remove_file(file("registry/has-store")).expect("it is there");
+    fs::remove_file(file("registry/has-store-v1")).expect("it is there");
     fs::rename(file("registry/log"), file("registry/first-log")).expect("it is there");
     let master = start().await;
     let rows = store(&master.address(), "test");
@@ -249,12 +249,19 @@ async fn a_single_master_that_lacks_a_file_does_not_begin_anew() {
     master.stop().await;
 
     let line = ["master", "--ip", "127.0.0.1", "--port", "0", "--work-dir", &work_dir];
+    let recover = ["master", "recover", "--others-are-lost", "--work-dir", &work_dir];
     for name in
         ["registry", "registry/log", "registry/snapshot", "store", "store/log", "store/snapshot"]
     {
         fs::rename(file(name), &aside).expect("it is there");
         let group = name.split('/').next().expect("it has a first part");
         check(&Process::run(&home, &line).await, 3, &[&file(group), "restore a backup"]);
+        // The store's rows are in its database, so a recovery does without that snapshot.
+        if name != "store/snapshot" {
+            let recovery = Process::run(&home, &recover).await;
+            assert_ne!(recovery.code, Some(0), "without {name}: {recovery:?}");
+        }
+        assert!(!Path::new(&work_dir).join("pause-at-start").exists(), "paused without {name}");
         assert!(!Path::new(&file(name)).exists(), "{name} was made anew");
         fs::rename(&aside, file(name)).expect("it is there");
     }

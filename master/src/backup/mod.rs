@@ -247,8 +247,9 @@ pub fn recover(work_dir: &Path) -> Result<RecoveredMaster, BackupError> {
     if !raft::has_registry(&held) {
         return Err(BackupError::NoRegistry(work_dir.to_owned()));
     }
+    let state = raft::read_for_recovery(&held)?;
     objects::PauseCause::Recovery.record(held.path()).map_err(BackupError::Pause)?;
-    let (state, former) = raft::recover_as_single(&held)?;
+    let former = raft::replace_by_single(&held, &state)?;
     let cluster = state.cluster().map(|cluster| cluster.id.to_string()).unwrap_or_default();
     Ok(RecoveredMaster { cluster, agents: state.admitted().len(), former })
 }

@@ -41,7 +41,7 @@ use std::thread::JoinHandle;
 use meros_master_core::registry::State;
 use meros_master_raft::{MemberId, PersistedState};
 use meros_proto::raft::{Member, Snapshot};
-use meros_runtime::whole_file::sync_folder;
+use meros_runtime::whole_file::{self, sync_folder};
 use meros_runtime::work_dir::WorkDir;
 
 pub(crate) use driver::Membership;
@@ -50,7 +50,7 @@ pub(crate) use node::{MasterAddress, MemberInfo, Members, Node, RaftStatus};
 pub(crate) use registry::{LeaderLog, Registry};
 pub(crate) use replacement::replace_if_damaged;
 pub(crate) use service::RaftService;
-pub(crate) use single_member::{create_single, has_registry, recover_as_single};
+pub(crate) use single_member::{create_single, has_registry, read_for_recovery, replace_by_single};
 pub(crate) use snapshot_transfer::{SnapshotReceiver, SnapshotTransfer};
 pub use standalone::StandaloneLog;
 pub(crate) use state_machine::StateMachine;
@@ -62,7 +62,7 @@ const GROUPS: &str = "raft";
 pub(crate) const REGISTRY: &str = "registry";
 pub(crate) const STORE: &str = "store";
 /// An empty file in the registry's folder. It tells a lost store from one that has yet to be created.
-const HAS_STORE: &str = "has-store";
+const HAS_STORE: &str = "has-store-v1";
 
 /// Each message is one line for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -138,8 +138,7 @@ pub(crate) fn expect_store(work_dir: &WorkDir) -> Result<(), StorageError> {
         return Ok(());
     }
     sync_folder(&folder(work_dir, STORE))
-        .and_then(|()| meros_runtime::private::write(&path, ""))
-        .and_then(|()| sync_folder(&path))
+        .and_then(|()| whole_file::replace(&path, b"", 0o600))
         .map_err(|error| StorageError::Io { path, error })
 }
 

@@ -30,19 +30,31 @@ pub(crate) fn create_single(work_dir: &WorkDir, state: &State) -> Result<(), Sto
     )
 }
 
-/// Replaces the member of `work_dir` by the only member of a new group, with a new ID and all of
-/// its entries. Some of them may be uncommitted: only the lost masters knew that. Returns the
-/// registry, and where the previous files are.
-pub(crate) fn recover_as_single(work_dir: &WorkDir) -> Result<(State, PathBuf), StorageError> {
+/// The registry with all entries of the member of `work_dir`. Some of them may be uncommitted: only
+/// the lost masters knew that.
+pub(crate) fn read_for_recovery(work_dir: &WorkDir) -> Result<State, StorageError> {
     // The new member wouldn't know that a store is missing.
     saved(&folder(work_dir, STORE), STORE)?;
     let groups = folder(work_dir, REGISTRY);
     let invalid = |why| StorageError::Inconsistent { path: groups.clone(), why };
     let (storage, saved) = MemberStorage::open(&groups, REGISTRY)?;
     drop(storage);
+    if !saved.is_whole() {
+        return Err(invalid("entries are missing".to_owned()));
+    }
     let mut registry = Registry::open(&saved.snapshot, VERSION).map_err(invalid)?;
     let rest = saved.committed().filter(|entry| entry.index > saved.snapshot.index);
     registry.apply(rest.collect()).map_err(invalid)?;
+    Ok(registry.state().clone())
+}
+
+/// Replaces the member of `work_dir` by the only member of a new group, with a new ID. Returns
+/// where the previous files are.
+pub(crate) fn replace_by_single(
+    work_dir: &WorkDir,
+    state: &State,
+) -> Result<PathBuf, StorageError> {
+    let groups = folder(work_dir, REGISTRY);
     let former = (1..).map(|number| groups.with_extension(format!("before-recovery-{number}")));
     let former = former.into_iter().find(|path| !path.exists()).expect("some number is free");
     let moved = |path: &PathBuf| {
@@ -50,11 +62,11 @@ pub(crate) fn recover_as_single(work_dir: &WorkDir) -> Result<(State, PathBuf), 
         move |error| StorageError::Io { path, error }
     };
     fs::rename(&groups, &former).map_err(moved(&groups))?;
-    if let Err(error) = create_single(work_dir, registry.state()) {
+    if let Err(error) = create_single(work_dir, state) {
         // Restores the previous files.
         let _ = fs::remove_dir_all(&groups);
         fs::rename(&former, &groups).map_err(moved(&former))?;
         return Err(error);
     }
-    Ok((registry.state().clone(), former))
+    Ok(former)
 }

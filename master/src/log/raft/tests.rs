@@ -18,6 +18,7 @@ use super::state_machine::StateMachine;
 use super::storage::MemberStorage;
 use super::{
     LeaderLog, MasterAddress, MemberInfo, Node, PersistedState, REGISTRY, RaftStatus, Registry,
+    STORE,
 };
 
 fn created() -> Op {
@@ -216,4 +217,12 @@ async fn commits_survive_a_failure_of_any_write() {
             return;
         }
     }
+}
+
+#[test]
+fn the_sample_of_the_mark_makes_a_missing_store_damage() {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/formats");
+    let store_of = |release: &str| super::saved(&samples.join(release).join(STORE), STORE);
+    assert!(matches!(store_of("0.3.0"), Ok(None)));
+    assert!(store_of("0.4.0").is_err_and(|it| it.to_string().contains("0.4.0/store")));
 }
