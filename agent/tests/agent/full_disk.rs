@@ -130,6 +130,7 @@ async fn a_disk_without_inodes_is_full_until_old_sandboxes_are_deleted() {
     let mut config = config(&outside, master.address);
     config.work_dir = disk.path().join("agent");
     config.gc.interval = Duration::from_millis(20);
+    config.gc.headroom = 0.1;
     let host = Host::start(config).await;
     master.admit().await;
     // It takes all inodes and no blocks, and ends when it is told to.
