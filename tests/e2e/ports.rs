@@ -6,9 +6,11 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::sync::Mutex;
+
+use tokio::net::TcpSocket;
 
 /// Above Marathon's first service ports. The last block ends below the default ports of agents and `meros dev`.
 const FIRST: u16 = 11_000;
@@ -36,7 +38,6 @@ impl Ports {
 
     /// A port to listen on that this test hasn't got before.
     pub(crate) fn next(&self) -> u16 {
-        let is_free = |port: &u16| TcpListener::bind(("0.0.0.0", *port)).is_ok();
         self.with_block("roles", |block| block.unused.find(is_free)).expect("a port is left")
     }
 
@@ -44,6 +45,14 @@ impl Ports {
         let mut blocks = self.blocks.lock().expect("nobody panics with it");
         work(blocks.entry(user.to_owned()).or_insert_with(Block::lease))
     }
+}
+
+/// The socket doesn't listen: a program that another test is starting has a copy of it until its `exec`, and a copy
+/// that listened would keep the port from its user.
+fn is_free(port: &u16) -> bool {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("every socket has this option");
+    socket.bind((Ipv4Addr::UNSPECIFIED, *port).into()).is_ok()
 }
 
 impl Block {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
 use base64::Engine;
@@ -364,8 +364,7 @@ async fn secrets_come_from_the_namespaces_folder_in_vault() {
     };
     let home = Home::new();
     // Vault doesn't say which port it got for 0. No other test uses this address.
-    let free =
-        TcpListener::bind("127.0.82.1:0").and_then(|it| it.local_addr()).expect("a free port");
+    let free = SocketAddr::from(([127, 0, 82, 1], home.ports.next()));
     let listen = format!("-dev-listen-address={free}");
     let line = ["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token", &listen];
     let mut vault = Process::start_program(&home, program.as_ref(), &line);

@@ -1,7 +1,7 @@
 //! `meros backup` with the real restic. `tests/production` has tenants, a lost host and lost masters.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -482,8 +482,7 @@ fn start_s3(home: &Home, weed: &str) -> (Process, u16) {
         -master.volumeSizeLimitMB=16 -volume.minFreeSpace=0 -s3 -s3.config=s3.json -s3.port.iceberg=0 \
         -s3.localSocket=s3.sock -filer.localSocket=filer.sock"
         .to_owned();
-    let free = [(); 8].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    let ports = free.map(|it| it.local_addr().expect("it is bound").port());
+    let ports = [(); 8].map(|()| home.ports.next());
     for (part, ports) in ["s3", "master", "volume", "filer"].iter().zip(ports.chunks(2)) {
         line += &format!(" -{part}.port={} -{part}.port.grpc={}", ports[0], ports[1]);
     }

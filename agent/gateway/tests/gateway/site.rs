@@ -1,7 +1,7 @@
 //! A gateway with its leader.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -10,6 +10,7 @@ use meros_gateway::{Config, Flags, RunError};
 use meros_gateway_link::{Instance, Route, Rule, Update};
 use meros_usage_link::Traffic;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -46,8 +47,13 @@ impl Site {
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let any =
             SocketAddr::from(([127, high | 128, low, NEXT.fetch_add(1, Ordering::Relaxed)], 0));
-        let [http, https] =
-            [any; 2].map(|it| TcpListener::bind(it).unwrap()).map(|it| it.local_addr().unwrap());
+        // They don't listen, so their copies in a `curl` that is just starting keep no port from the gateway.
+        let sockets = [(); 2].map(|()| TcpSocket::new_v4().unwrap());
+        let [http, https] = sockets.each_ref().map(|socket| {
+            socket.bind(any).unwrap();
+            socket.set_reuseaddr(true).unwrap();
+            socket.local_addr().unwrap()
+        });
         Self { leader: Leader::start(), http, https, folder: tempfile::tempdir().unwrap() }
     }
 
