@@ -86,7 +86,8 @@ mod tests {
         assert_eq!(mode(&path) & 0o777, 0o666);
         let refused = listen(&path, true).await.expect_err("somebody is there");
         assert_eq!(refused.kind(), io::ErrorKind::AddrInUse);
-        drop(first);
+        // Unlike closing, this also ends a copy in a program that another test is starting.
+        rustix::net::shutdown(first, rustix::net::Shutdown::Both).expect("it listens");
         let _second = listen(&path, false).await.expect("nobody is there any more");
         assert_eq!(mode(&path) & 0o777, 0o600);
         assert_eq!(Settings::default().path(dir.path()), None);

@@ -256,7 +256,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         assert!(find(dir.path(), "a").expect("no error").is_none());
         // A socket without a listener, and the process number of an unrelated process.
-        drop(UnixListener::bind(dir.path().join(socket::SOCKET_FILE)).expect("a socket"));
+        let listener = UnixListener::bind(dir.path().join(socket::SOCKET_FILE)).expect("a socket");
+        rustix::net::shutdown(listener, rustix::net::Shutdown::Both).expect("it listens");
         fs::write(dir.path().join(socket::PID_FILE), "1 12345678901\n").expect("writable");
         assert!(find(dir.path(), "a").expect("no error").is_none());
         assert!(find(&dir.path().join("nope"), "a").is_err());
