@@ -3,7 +3,8 @@
 use std::convert::Infallible;
 use std::io::{self, Read};
 
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
 use meros_proto::v1::agent::{ProcessIo, process_io};
 use meros_sdk::http::{Method, StatusCode};
 use rustix::termios::{self, OptionalActions, Termios};
@@ -98,6 +99,8 @@ struct Remote {
 }
 
 const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
+const PASSED_SIGNALS: [SignalKind; 4] =
+    [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()];
 
 /// That of `docker exec` for a program that is missing or can't be executed.
 const EXIT_NOT_STARTED: u8 = 126;
@@ -183,26 +186,36 @@ impl Remote {
         let raw_mode = self.is_raw.then(RawMode::enter).transpose()?;
         let (agent, id) = (&self.session.agent, &self.session.container_id());
         let output = Records::open(agent, call).await?;
+        // Signals are caught before the first output, since its reader may send one at once.
+        let signals = catch_signals(if self.takes_signals { &PASSED_SIGNALS } else { &[] })?;
+        let resized = catch_signals(&[SignalKind::window_change()])?;
         tokio::select! {
             printed = print_output(output) => printed?,
-            detached = send_input(&self.session, &mut self.input, self.is_raw, self.can_detach) => return detached,
-            Err(failure) = send_signals(agent, id), if self.takes_signals => return Err(failure),
+            detached = send_input(&self.session, &mut self.input, resized, self.is_raw, self.can_detach) => return detached,
+            Err(failure) = send_signals(agent, id, signals), if self.takes_signals => return Err(failure),
         }
         drop(raw_mode);
         std::process::exit(exit_code(agent, id).await?)
     }
 }
 
-async fn send_signals(agent: &Api, id: &Value) -> Result<Infallible, Failure> {
+/// Catches these signals from now on. The stream has their numbers.
+fn catch_signals(kinds: &[SignalKind]) -> Result<BoxStream<'static, i32>, Failure> {
     let mut signals = stream::SelectAll::new();
-    for kind in
-        [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()]
-    {
+    for &kind in kinds {
         let mut received = signal(kind).map_err(|error| Failure::new(error.to_string()))?;
         signals.push(stream::poll_fn(move |context| {
             received.poll_recv(context).map(|_| Some(kind.as_raw_value()))
         }));
     }
+    Ok(signals.boxed())
+}
+
+async fn send_signals(
+    agent: &Api,
+    id: &Value,
+    mut signals: BoxStream<'static, i32>,
+) -> Result<Infallible, Failure> {
     loop {
         let kill = json!({"container_id": id, "signal": signals.next().await});
         agent
@@ -259,11 +272,10 @@ async fn print_output(mut output: Records) -> Result<(), Failure> {
 async fn send_input(
     session: &Session,
     input: &mut mpsc::Receiver<Vec<u8>>,
+    mut resized: BoxStream<'static, i32>,
     is_raw: bool,
     can_detach: bool,
 ) -> Result<(), Failure> {
-    let mut resized =
-        signal(SignalKind::window_change()).map_err(|error| Failure::new(error.to_string()))?;
     // A task's terminal doesn't have this one's size yet.
     let (mut is_size_new, mut held) = (is_raw && can_detach, Vec::new());
     loop {
@@ -273,7 +285,7 @@ async fn send_input(
         }
         tokio::select! {
             Some(piece) = input.recv() => held.extend(piece),
-            _ = resized.recv(), if is_raw => is_size_new = true,
+            _ = resized.next(), if is_raw => is_size_new = true,
             else => std::future::pending().await,
         }
         match &held[..] {
