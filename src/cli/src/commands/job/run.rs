@@ -14,6 +14,7 @@ use meros_draft::secrets::{self, Attachment};
 use meros_draft::{Draft, named_volumes, units};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::{follow, job_path, run_path, title};
 use crate::client::api::Api;
@@ -143,10 +144,13 @@ pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Resu
         outln!("{job} {}", run["id"]);
         return Ok(());
     }
+    // Ctrl-C must stop the run as soon as its title is shown.
+    let mut interrupt =
+        signal(SignalKind::interrupt()).map_err(|error| Failure::new(error.to_string()))?;
     errln!("{}", title(&run));
     tokio::select! {
         result = follow::wait(batch, master, &run) => result,
-        Ok(()) = tokio::signal::ctrl_c() => {
+        Some(()) = interrupt.recv() => {
             batch.call(Method::POST, &(run_path(&run["id"]) + "/stop"), None).await?;
             Err(Failure::new(format!("{} is being stopped", title(&run))).exit_code(EXIT_INTERRUPTED))
         }
