@@ -1,8 +1,8 @@
 //! Connections of hosts, published ports and bridges to the host ports of members.
 
 use std::io::{BufRead, BufReader, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, TcpStream};
-use std::process::{Command, Stdio};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::process::{Child, Command, Stdio};
 
 use meros_agent_network::order::{BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC};
 use meros_agent_network::{Access, Bridge};
@@ -13,14 +13,40 @@ use crate::namespace::{Namespace, PATIENCE};
 use crate::traffic::{Client, check};
 
 const PUBLIC_PORT: u16 = 31_080;
+/// No echo server listens on it.
+const SPARE_PORT: u16 = 31_090;
 /// Both lead to the private port. The first is published on the hosts, and the second is that of a virtual address.
 const PUBLISHED: u16 = 8_000;
 const VIRTUAL: (Ipv4Addr, u16) = (Ipv4Addr::new(240, 0, 0, 1), 8_001);
 
+/// From the first host to the spare port. Each side sends only when the test says so.
+struct Flow {
+    client: UdpSocket,
+    server: UdpSocket,
+}
+
+impl Flow {
+    fn new(lab: &Lab) -> Self {
+        let ([near, far], member) = (&lab.hosts, at(1, 2));
+        let client = near.namespace.enter(|| UdpSocket::bind((near.address, 0)).unwrap());
+        client.connect((far.address, SPARE_PORT)).unwrap();
+        let server = lab.container(member).enter(|| UdpSocket::bind((member, SPARE_PORT)).unwrap());
+        server.set_read_timeout(Some(PATIENCE)).unwrap();
+        Self { client, server }
+    }
+
+    /// Returns the source that the server saw.
+    fn ask(&self) -> SocketAddr {
+        self.client.send(b"question").unwrap();
+        self.server.recv_from(&mut [0; 8]).unwrap().1
+    }
+}
+
 /// The second host has a member with a public and a private port, and each host has a load balancer.
 fn with_server(relays: bool) -> Option<Lab> {
     let mut lab = Lab::new()?;
-    let mappings = [(PUBLIC_PORT, 80), (PRIVATE_PORT, 443)].map(|(host, container_port)| {
+    let ports = [(PUBLIC_PORT, 80), (PRIVATE_PORT, 443), (SPARE_PORT, SPARE_PORT.into())];
+    let mappings = ports.map(|(host, container_port)| {
         [false, true].map(|udp| PortMapping { host_port: host.into(), container_port, udp })
     });
     lab.relays = relays;
@@ -72,17 +98,30 @@ fn clients(paths: &[(&Namespace, (Ipv4Addr, u16))]) -> Vec<Client> {
     both.collect()
 }
 
-#[test]
-fn every_path_to_a_host_port_of_a_member_takes_the_tunnel_and_keeps_its_source() {
-    let Some(lab) = with_server(true) else { return };
-    let (near, far, [container]) = (&lab.hosts[0], &lab.hosts[1], bridged(&lab, 0));
-    // It ends with the first packet that is neither the tunnel's nor ARP.
+/// It ends with the first packet that is neither the tunnel's nor ARP.
+fn capture_clear_text(lab: &Lab) -> Child {
     let filter = "-i host1 -Z root --immediate-mode -n -c 1 ip and not udp port 51871 and not igmp";
     let mut command = Command::new("tcpdump");
     command.args(filter.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut capture = lab.lan.enter(|| command.spawn().unwrap());
-    let mut said = BufReader::new(capture.stderr.take().unwrap()).lines();
+    let mut said = BufReader::new(capture.stderr.as_mut().unwrap()).lines();
     assert!(said.any(|line| line.unwrap().contains("listening on")));
+    capture
+}
+
+#[track_caller]
+fn assert_all_was_encrypted(lab: &Lab, capture: Child) {
+    let far = &lab.hosts[1];
+    let _last = Client::new(&lab.lan, (far.address, 9), true);
+    let first_in_clear = String::from_utf8(capture.wait_with_output().unwrap().stdout).unwrap();
+    assert!(first_in_clear.contains(&format!("> {}.9:", far.address)), "{first_in_clear}");
+}
+
+#[test]
+fn every_path_to_a_host_port_of_a_member_takes_the_tunnel_and_keeps_its_source() {
+    let Some(lab) = with_server(true) else { return };
+    let (near, far, [container]) = (&lab.hosts[0], &lab.hosts[1], bridged(&lab, 0));
+    let capture = capture_clear_text(&lab);
 
     let relayed = clients(&[
         (&near.namespace, (far.address, PRIVATE_PORT)),
@@ -96,9 +135,23 @@ fn every_path_to_a_host_port_of_a_member_takes_the_tunnel_and_keeps_its_source()
     for client in &relayed {
         assert_eq!(client.arrived_from(), Some(IpAddr::V4(near.address)), "{}", client.name);
     }
-    let _last = Client::new(&lab.lan, (far.address, 9), true);
-    let first_in_clear = String::from_utf8(capture.wait_with_output().unwrap().stdout).unwrap();
-    assert!(first_in_clear.contains(&format!("> {}.9:", far.address)), "{first_in_clear}");
+    assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn a_flow_keeps_to_the_tunnel_if_its_client_forgets_it_before_an_answer() {
+    let Some(lab) = with_server(true) else { return };
+    let flow = Flow::new(&lab);
+    let capture = capture_clear_text(&lab);
+    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+
+    let source = flow.ask();
+    lab.hosts[0].namespace.shell("conntrack -F");
+    flow.server.send_to(b"answer", source).unwrap();
+    // The answer has arrived before these do.
+    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+    flow.ask();
+    assert_all_was_encrypted(&lab, capture);
 }
 
 #[test]

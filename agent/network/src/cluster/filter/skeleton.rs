@@ -112,12 +112,14 @@ impl Skeleton<'_> {
     /// Only new connections are relayed, since NAT has tied the others to their device.
     ///
     /// A peer may still relay to the port of a member that has ended. That is treated as if it came over the LAN,
-    /// so the client is refused at once.
+    /// so the client is refused at once. A member's answer to a connection that this host has forgotten is dropped:
+    /// it would begin one in the other direction, whose replies take the LAN.
     fn relaying(&self) -> String {
         let (pools, address) = (listed(&self.layout.pools), self.address);
         let from_peer = match self.layout.is_encrypted {
             true => format!(
                 "ct original ip daddr != {address} drop
+                ip daddr != {pools} ip saddr . meta l4proto . th sport @relayed_ports drop
                 ip daddr != {pools} accept
                 ct mark set ct mark | {RELAYED}"
             ),
