@@ -9,7 +9,7 @@ use meros_agent_network::{Access, Bridge};
 use meros_proto::networks::PortMapping;
 
 use crate::lab::{Lab, OUTSIDE, PRIVATE_PORT, at};
-use crate::namespace::{Namespace, PATIENCE};
+use crate::namespace::{Namespace, PATIENCE, until};
 use crate::traffic::{Client, check};
 
 const PUBLIC_PORT: u16 = 31_080;
@@ -151,6 +151,28 @@ fn a_flow_keeps_to_the_tunnel_if_its_client_forgets_it_before_an_answer() {
     // The answer has arrived before these do.
     check(&lab.clients(at(0, 2), at(1, 2), 80), []);
     flow.ask();
+    assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn an_answer_takes_the_tunnel_after_stale_flows_to_its_port_were_removed() {
+    let Some(mut lab) = with_server(true) else { return };
+    let flow = Flow::new(&lab);
+    let capture = capture_clear_text(&lab);
+    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+
+    let source = flow.ask();
+    let stale = format!(
+        "-p udp -s {} -d {} --sport 9 --dport {SPARE_PORT}",
+        OUTSIDE[0], lab.hosts[1].address
+    );
+    lab.hosts[1].namespace.shell(&format!("conntrack --create --timeout 600 {stale}"));
+    // After any change of a member, its host looks at the flows to all its ports.
+    lab.members.get_mut(&at(1, 2)).unwrap().ports.remove(0);
+    lab.publish();
+    let dump = format!("conntrack --dump {stale}");
+    until("the stale flow is gone", || lab.hosts[1].namespace.shell(&dump).is_empty());
+    flow.server.send_to(b"answer", source).unwrap();
     assert_all_was_encrypted(&lab, capture);
 }
 

@@ -15,6 +15,7 @@ use crate::PortMapping;
 use crate::cluster::layout::{Layout, gateway_of};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::links::link_name;
+use crate::cluster::sweeper::{HostPort, HostPorts};
 
 /// Tells whether a port of this host is private. It must know a member's ports before the view has that member.
 pub type IsPrivate = Arc<dyn Fn(u16) -> bool + Send + Sync>;
@@ -32,7 +33,7 @@ pub(in crate::cluster) struct Ruleset {
     /// How many rights refer to each.
     sets: BTreeMap<Group, BTreeMap<Set, usize>>,
     peers: BTreeMap<String, Vec<Entry>>,
-    stale_flows: BTreeSet<(u16, Option<SocketAddr>)>,
+    stale_flows: HostPorts,
 }
 
 /// What the table needs of a member.
@@ -63,7 +64,7 @@ impl Ruleset {
             rights: BTreeMap::new(),
             sets: BTreeMap::new(),
             peers: BTreeMap::new(),
-            stale_flows: BTreeSet::new(),
+            stale_flows: HostPorts::new(),
         };
         ruleset.ledger.add([element("gateways", layout.gateway, "")]);
         view.peers().keys().for_each(|host| ruleset.update_peer(view, host, None));
@@ -101,8 +102,8 @@ impl Ruleset {
         commands(&differences) + &takes_away.then(cache::replace).unwrap_or_default()
     }
 
-    /// UDP host ports that lead elsewhere than before, and with each the other host that has it.
-    pub(in crate::cluster) fn take_stale_flows(&mut self) -> BTreeSet<(u16, Option<SocketAddr>)> {
+    /// UDP host ports that may lead elsewhere than before.
+    pub(in crate::cluster) fn take_stale_flows(&mut self) -> HostPorts {
         std::mem::take(&mut self.stale_flows)
     }
 
@@ -127,7 +128,8 @@ impl Ruleset {
             let known = before.map_or(&[][..], |it| &it.relayed_udp_ports[..]);
             let new = port_numbers(&peer.relayed_udp_ports);
             let new = new.filter(|port| !known.contains(&u32::from(*port)));
-            self.stale_flows.extend(new.map(|port| (port, Some((address, port).into()))));
+            self.stale_flows
+                .extend(new.map(|port| (HostPort::Remote((address, port).into()), None)));
         }
         self.ledger.add(entries.clone());
         self.peers.insert(host.to_owned(), entries);
@@ -173,14 +175,14 @@ impl Ruleset {
             if old.place == Place::Here {
                 self.leave_class(&old.class);
             }
-            self.stale_flows.extend(old.udp_ports());
+            self.stale_flows.extend(old.udp_ports(None));
         }
         if let Some(new) = new {
             self.ledger.add(self.entries(address, &new));
             for group in &new.class.groups {
                 self.by_group.entry(group.clone()).or_default().insert(address);
             }
-            self.stale_flows.extend(new.udp_ports());
+            self.stale_flows.extend(new.udp_ports(Some(address)));
             self.members.insert(address, new);
         }
     }
@@ -311,10 +313,17 @@ impl Known {
         }
     }
 
-    fn udp_ports(&self) -> impl Iterator<Item = (u16, Option<SocketAddr>)> {
-        self.ports.iter().filter(|it| it.udp).map(|it| match self.place {
-            Place::Here => (it.host, None),
-            Place::Host(host) => (it.host, Some((host, it.host).into())),
+    /// Without an `address`, they lead nowhere any more.
+    fn udp_ports(
+        &self,
+        address: Option<Ipv4Addr>,
+    ) -> impl Iterator<Item = (HostPort, Option<SocketAddr>)> {
+        self.ports.iter().filter(|it| it.udp).map(move |it| {
+            let port = match self.place {
+                Place::Here => HostPort::Own(it.host),
+                Place::Host(host) => HostPort::Remote((host, it.host).into()),
+            };
+            (port, address.map(|address| (address, it.container).into()))
         })
     }
 }
