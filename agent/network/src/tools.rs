@@ -67,18 +67,6 @@ pub(crate) fn udp_destinations() -> BTreeSet<Ipv4Addr> {
     list_flows(&["-p", "udp"]).lines().filter_map(destination).collect()
 }
 
-/// Where the UDP flows to a port lead.
-pub(crate) fn udp_backends(port: u16) -> BTreeSet<SocketAddr> {
-    let filter = ["--family", "ipv4", "-p", "udp", "--orig-port-dst", &port.to_string()];
-    list_flows(&filter).lines().filter_map(backend_of).collect()
-}
-
-/// The source of a connection's replies, which `conntrack` prints last.
-pub(crate) fn backend_of(connection: &str) -> Option<SocketAddr> {
-    let last = |key| connection.rsplit(' ').find_map(|it| it.strip_prefix(key));
-    Some(SocketAddr::new(last("src=")?.parse().ok()?, last("sport=")?.parse().ok()?))
-}
-
 /// A line for each tracked connection that passes the `filter`. Empty if the program fails.
 pub(crate) fn list_flows(filter: &[&str]) -> String {
     let listed = Command::new("conntrack").arg("--dump").args(filter).stdin(Stdio::null()).output();

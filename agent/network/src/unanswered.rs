@@ -9,7 +9,7 @@ use std::process::Command;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use crate::tools::{backend_of, list_flows, succeeds};
+use crate::tools::{list_flows, succeeds};
 
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// A round reads the kernel's whole table of connections, so the pause is a multiple of its time.
@@ -51,4 +51,10 @@ pub(crate) fn forget_unanswered(is_gone: impl Fn(SocketAddr) -> bool) {
         let from = format!("--reply-src {} --reply-port-src {}", backend.ip(), backend.port());
         succeeds(Command::new("conntrack").arg("--delete").args(UNANSWERED).args(from.split(' ')));
     }
+}
+
+/// The source of a connection's replies, which `conntrack` prints last.
+fn backend_of(connection: &str) -> Option<SocketAddr> {
+    let last = |key| connection.rsplit(' ').find_map(|it| it.strip_prefix(key));
+    Some(SocketAddr::new(last("src=")?.parse().ok()?, last("sport=")?.parse().ok()?))
 }

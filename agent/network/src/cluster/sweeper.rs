@@ -12,24 +12,16 @@ use std::time::Duration;
 use super::links;
 use crate::netlink::Netlink;
 use crate::tools::{
-    forget_udp_flows, forget_udp_flows_through, forget_udp_flows_to, udp_backends, udp_destinations,
+    forget_udp_flows, forget_udp_flows_through, forget_udp_flows_to, udp_destinations,
 };
 use crate::unanswered::forget_unanswered;
 
 const PAUSE: Duration = Duration::from_millis(200);
-/// Each takes a call of `conntrack`. A port with more loses all its flows in one call.
-const STALE_BACKENDS_MAX: usize = 8;
 
-/// UDP host ports, each with the member to which it leads now.
-pub(super) type HostPorts = BTreeMap<HostPort, Option<SocketAddr>>;
+/// UDP host ports, each with the other host that has it.
+type HostPorts = BTreeSet<(u16, Option<SocketAddr>)>;
 /// The members that each service's address has lost.
 type Departed = BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum HostPort {
-    Own(u16),
-    Remote(SocketAddr),
-}
 
 /// Its thread ends after it is dropped.
 pub(super) struct Sweeper(Sender<Leftover>);
@@ -88,25 +80,11 @@ fn sweep(leftovers: &Receiver<Leftover>, netlink: &Netlink) {
             // The next reconciliation tries again.
             let _ = links::delete_retired(netlink);
         }
-        for (port, member) in ports {
-            match (port, member) {
-                (HostPort::Own(port), Some(member)) => forget_other_backends(port, member),
-                (HostPort::Own(port), None) => forget_udp_flows(port, None),
-                (HostPort::Remote(target), _) => forget_udp_flows_to(target),
-            }
+        for (port, remote) in ports {
+            remote.map_or_else(|| forget_udp_flows(port, None), forget_udp_flows_to);
         }
         forget_departed(departed);
         std::thread::sleep(PAUSE);
-    }
-}
-
-/// Flows that already reach the member stay. Without one, its answer would leave as a new flow, over the LAN.
-fn forget_other_backends(port: u16, member: SocketAddr) {
-    let mut stale = udp_backends(port);
-    stale.remove(&member);
-    match stale.len() {
-        ..=STALE_BACKENDS_MAX => stale.into_iter().for_each(|it| forget_udp_flows(port, Some(it))),
-        _ => forget_udp_flows(port, None),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Connections of hosts, published ports and bridges to the host ports of members.
 
-use std::io::{BufRead, BufReader, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::{Child, Command, Stdio};
 
 use meros_agent_network::order::{BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC};
@@ -9,7 +9,7 @@ use meros_agent_network::{Access, Bridge};
 use meros_proto::networks::PortMapping;
 
 use crate::lab::{Lab, OUTSIDE, PRIVATE_PORT, at};
-use crate::namespace::{Namespace, PATIENCE, until};
+use crate::namespace::{Namespace, PATIENCE};
 use crate::traffic::{Client, check};
 
 const PUBLIC_PORT: u16 = 31_080;
@@ -18,6 +18,9 @@ const SPARE_PORT: u16 = 31_090;
 /// Both lead to the private port. The first is published on the hosts, and the second is that of a virtual address.
 const PUBLISHED: u16 = 8_000;
 const VIRTUAL: (Ipv4Addr, u16) = (Ipv4Addr::new(240, 0, 0, 1), 8_001);
+const PUBLISHED_SPARE: u16 = 8_002;
+/// Linux gives it to no client by itself.
+const LOW_PORT: u16 = 7_946;
 
 /// From the first host to the spare port. Each side sends only when the test says so.
 struct Flow {
@@ -56,13 +59,19 @@ fn with_server(relays: bool) -> Option<Lab> {
     lab.publish();
     let backends =
         [format!("{}:{PRIVATE_PORT}", lab.hosts[1].address), format!("{}:443", at(1, 2))];
+    let spare = format!("{}:{SPARE_PORT}", lab.hosts[1].address);
     for (host, backend) in lab.hosts.iter().zip(backends) {
-        let rule = |port: u16, mark: u32| {
+        let rule = |port: u16, mark: u32, backend: &str| {
             format!(
                 "meta l4proto {{ tcp, udp }} th dport {port} ct mark set {mark} dnat to {backend}"
             )
         };
-        let rules = [rule(PUBLISHED, BALANCED | PUBLIC), rule(VIRTUAL.1, BALANCED)].join("; ");
+        let rules = [
+            rule(PUBLISHED, BALANCED | PUBLIC, &backend),
+            rule(VIRTUAL.1, BALANCED, &backend),
+            rule(PUBLISHED_SPARE, BALANCED | PUBLIC, &spare),
+        ]
+        .join("; ");
         host.namespace.shell(&format!(
             "nft 'table ip balancer {{
                 chain incoming {{ type nat hook prerouting priority {BALANCER}; {rules}; }}
@@ -155,25 +164,59 @@ fn a_flow_keeps_to_the_tunnel_if_its_client_forgets_it_before_an_answer() {
 }
 
 #[test]
-fn an_answer_takes_the_tunnel_after_stale_flows_to_its_port_were_removed() {
-    let Some(mut lab) = with_server(true) else { return };
+fn no_datagram_leaves_in_clear_after_the_host_of_the_member_forgot_its_flow() {
+    let Some(lab) = with_server(true) else { return };
     let flow = Flow::new(&lab);
     let capture = capture_clear_text(&lab);
     check(&lab.clients(at(0, 2), at(1, 2), 80), []);
 
-    let source = flow.ask();
-    let stale = format!(
-        "-p udp -s {} -d {} --sport 9 --dport {SPARE_PORT}",
-        OUTSIDE[0], lab.hosts[1].address
-    );
-    lab.hosts[1].namespace.shell(&format!("conntrack --create --timeout 600 {stale}"));
-    // After any change of a member, its host looks at the flows to all its ports.
-    lab.members.get_mut(&at(1, 2)).unwrap().ports.remove(0);
-    lab.publish();
-    let dump = format!("conntrack --dump {stale}");
-    until("the stale flow is gone", || lab.hosts[1].namespace.shell(&dump).is_empty());
-    flow.server.send_to(b"answer", source).unwrap();
+    let of_host = flow.ask();
+    let outsider = lab.lan.enter(|| UdpSocket::bind((OUTSIDE[0], LOW_PORT)).unwrap());
+    outsider.send_to(b"question", (lab.hosts[0].address, PUBLISHED_SPARE)).unwrap();
+    let (_, of_outsider) = flow.server.recv_from(&mut [0; 8]).unwrap();
+    lab.hosts[1].namespace.shell("conntrack -F");
+    for source in [of_host, of_outsider] {
+        flow.server.send_to(b"answer", source).unwrap();
+    }
+    flow.ask();
     assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn a_connection_goes_on_in_the_tunnel_after_the_host_of_the_member_forgot_it() {
+    let Some(lab) = with_server(true) else { return };
+    let ([near, far], member) = (&lab.hosts, at(1, 2));
+    let listener = lab.container(member).enter(|| TcpListener::bind((member, SPARE_PORT)).unwrap());
+    let capture = capture_clear_text(&lab);
+    let mut client =
+        near.namespace.enter(|| TcpStream::connect((far.address, SPARE_PORT)).unwrap());
+    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    let (mut server, _) = listener.accept().unwrap();
+
+    far.namespace.shell("conntrack -F");
+    server.write_all(b"answer").unwrap();
+    client.write_all(b"question").unwrap();
+    assert_all_was_encrypted(&lab, capture);
+    let mut answer = [0; 6];
+    client.read_exact(&mut answer).unwrap();
+    assert_eq!(&answer, b"answer");
+}
+
+#[test]
+fn a_member_reaches_the_programs_of_a_peer_from_the_port_on_which_it_listens() {
+    let Some(lab) = with_server(true) else { return };
+    let (flow, near) = (Flow::new(&lab), &lab.hosts[0]);
+    let assert_reaches = |port: u16| {
+        let program = near.namespace.enter(|| UdpSocket::bind((near.address, port)).unwrap());
+        program.set_read_timeout(Some(PATIENCE)).unwrap();
+        flow.server.send_to(b"gossip", (near.address, port)).unwrap();
+        assert_eq!(program.recv(&mut [0; 8]).unwrap(), 6);
+    };
+    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+
+    assert_reaches(u16::MAX);
+    flow.ask();
+    assert_reaches(LOW_PORT);
 }
 
 #[test]

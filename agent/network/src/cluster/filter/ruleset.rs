@@ -15,7 +15,6 @@ use crate::PortMapping;
 use crate::cluster::layout::{Layout, gateway_of};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::links::link_name;
-use crate::cluster::sweeper::{HostPort, HostPorts};
 
 /// Tells whether a port of this host is private. It must know a member's ports before the view has that member.
 pub type IsPrivate = Arc<dyn Fn(u16) -> bool + Send + Sync>;
@@ -33,7 +32,7 @@ pub(in crate::cluster) struct Ruleset {
     /// How many rights refer to each.
     sets: BTreeMap<Group, BTreeMap<Set, usize>>,
     peers: BTreeMap<String, Vec<Entry>>,
-    stale_flows: HostPorts,
+    stale_flows: BTreeSet<(u16, Option<SocketAddr>)>,
 }
 
 /// What the table needs of a member.
@@ -64,7 +63,7 @@ impl Ruleset {
             rights: BTreeMap::new(),
             sets: BTreeMap::new(),
             peers: BTreeMap::new(),
-            stale_flows: HostPorts::new(),
+            stale_flows: BTreeSet::new(),
         };
         ruleset.ledger.add([element("gateways", layout.gateway, "")]);
         view.peers().keys().for_each(|host| ruleset.update_peer(view, host, None));
@@ -102,8 +101,8 @@ impl Ruleset {
         commands(&differences) + &takes_away.then(cache::replace).unwrap_or_default()
     }
 
-    /// UDP host ports that may lead elsewhere than before.
-    pub(in crate::cluster) fn take_stale_flows(&mut self) -> HostPorts {
+    /// UDP host ports that lead elsewhere than before, and with each the other host that has it.
+    pub(in crate::cluster) fn take_stale_flows(&mut self) -> BTreeSet<(u16, Option<SocketAddr>)> {
         std::mem::take(&mut self.stale_flows)
     }
 
@@ -128,8 +127,7 @@ impl Ruleset {
             let known = before.map_or(&[][..], |it| &it.relayed_udp_ports[..]);
             let new = port_numbers(&peer.relayed_udp_ports);
             let new = new.filter(|port| !known.contains(&u32::from(*port)));
-            self.stale_flows
-                .extend(new.map(|port| (HostPort::Remote((address, port).into()), None)));
+            self.stale_flows.extend(new.map(|port| (port, Some((address, port).into()))));
         }
         self.ledger.add(entries.clone());
         self.peers.insert(host.to_owned(), entries);
@@ -175,14 +173,14 @@ impl Ruleset {
             if old.place == Place::Here {
                 self.leave_class(&old.class);
             }
-            self.stale_flows.extend(old.udp_ports(None));
+            self.stale_flows.extend(old.udp_ports());
         }
         if let Some(new) = new {
             self.ledger.add(self.entries(address, &new));
             for group in &new.class.groups {
                 self.by_group.entry(group.clone()).or_default().insert(address);
             }
-            self.stale_flows.extend(new.udp_ports(Some(address)));
+            self.stale_flows.extend(new.udp_ports());
             self.members.insert(address, new);
         }
     }
@@ -313,17 +311,10 @@ impl Known {
         }
     }
 
-    /// Without an `address`, they lead nowhere any more.
-    fn udp_ports(
-        &self,
-        address: Option<Ipv4Addr>,
-    ) -> impl Iterator<Item = (HostPort, Option<SocketAddr>)> {
-        self.ports.iter().filter(|it| it.udp).map(move |it| {
-            let port = match self.place {
-                Place::Here => HostPort::Own(it.host),
-                Place::Host(host) => HostPort::Remote((host, it.host).into()),
-            };
-            (port, address.map(|address| (address, it.container).into()))
+    fn udp_ports(&self) -> impl Iterator<Item = (u16, Option<SocketAddr>)> {
+        self.ports.iter().filter(|it| it.udp).map(|it| match self.place {
+            Place::Here => (it.host, None),
+            Place::Host(host) => (it.host, Some((host, it.host).into())),
         })
     }
 }

@@ -31,6 +31,8 @@ pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
 /// Each chain on a hook costs every packet time, so services add their rules to this one.
 pub(super) const FORWARD_CHAIN: &str = "forwarded";
 pub(in crate::cluster) const BRIDGE_VERDICT: &str = "jump from_bridge";
+/// From the first port that Linux gives to clients.
+const CLIENT_PORTS: &str = "32768-65535";
 
 pub(in crate::cluster) struct Skeleton<'a> {
     pub(in crate::cluster) layout: &'a Layout,
@@ -48,6 +50,7 @@ impl Skeleton<'_> {
         let chains = [
             self.source_check(),
             self.relaying(),
+            self.late_answers(),
             self.judgement(),
             self.translation(),
             self.passage(),
@@ -63,6 +66,7 @@ impl Skeleton<'_> {
                 set published {{ type ipv4_addr . inet_proto . inet_service; }}
                 set private {{ type ipv4_addr . inet_proto . inet_service; }}
                 set relayed_ports {{ type ipv4_addr . inet_proto . inet_service; }}
+                set answering {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 7d; size 65536; }}
                 set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
                 map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
                 set own_ports {{ type inet_proto . inet_service; }}
@@ -121,6 +125,7 @@ impl Skeleton<'_> {
                 "ct original ip daddr != {address} drop
                 ip daddr != {pools} ip saddr . meta l4proto . th sport @relayed_ports drop
                 ip daddr != {pools} accept
+                meta l4proto udp update @answering {{ ip daddr . udp dport }}
                 ct mark set ct mark | {RELAYED}"
             ),
             false => "drop".to_owned(),
@@ -145,6 +150,28 @@ impl Skeleton<'_> {
             }}
             chain from_peer {{
                 {from_peer}
+            }}\n"
+        )
+    }
+
+    /// If the member's own host has forgotten a relayed connection, an answer would leave as a new one, over the LAN.
+    /// It is dropped, and the client's next packet restores the connection.
+    ///
+    /// Members also begin UDP flows from the port on which they listen, as gossip does. So a datagram counts as an
+    /// answer only if it goes to a client's port, from a port to which peers have relayed. The clients of a load
+    /// balancer can have any port, so `inward` gives them one of those.
+    fn late_answers(&self) -> String {
+        let rules = match self.layout.is_encrypted {
+            true => format!(
+                "ct status confirmed,dnat return
+                tcp flags & syn == 0 ip saddr . meta l4proto . th sport @published drop
+                udp dport {CLIENT_PORTS} ip saddr . udp sport @answering drop"
+            ),
+            false => String::new(),
+        };
+        format!(
+            "chain to_peer {{
+                {rules}
             }}\n"
         )
     }
@@ -179,6 +206,7 @@ impl Skeleton<'_> {
                 {remote_ports}
                 ct mark & {TUNNELLED} != 0 drop
                 ct reply ip saddr {pools} ct reply ip saddr != {gateway} drop
+                ip daddr @peers jump to_peer
             }}
             chain not_private {{
                 {private}
@@ -240,6 +268,7 @@ impl Skeleton<'_> {
         let untracked = self.untracked();
         let (address, translate) = (self.address, "dnat ip to meta l4proto . th dport map @ports");
         let forward = format!("{local} {translate}");
+        let is_balanced_relay = format!("ct mark & {0} == {0}", RELAYED | BALANCED);
         format!(
             "chain incoming {{
                 type nat hook prerouting priority {HOST_PORTS}
@@ -254,6 +283,7 @@ impl Skeleton<'_> {
             }}
             chain inward {{
                 oifname . ip saddr @links snat to {gateway}
+                oifname \"{TUNNELS}*\" {is_balanced_relay} meta l4proto udp snat to {address}:{CLIENT_PORTS}
                 oifname \"{TUNNELS}*\" ct mark & {RELAYED} != 0 snat to {address}
                 ip saddr 127.0.0.0/8 snat to {gateway}
                 oifname \"{TUNNELS}*\" ip saddr != {pools} snat to {gateway}
