@@ -14,6 +14,7 @@ use meros_proto::ids::ContainerId;
 use meros_proto::v1::agent::call::LaunchContainer;
 use meros_proto::v1::agent::response::WaitContainer;
 use meros_proto::v1::{TaskState, task_status::Reason};
+use meros_runtime::sync::lock;
 use meros_runtime::whole_file;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{SetOnce, oneshot};
@@ -21,7 +22,7 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::containerizer::live::{LiveContainer, lock};
+use crate::containerizer::live::LiveContainer;
 use crate::containerizer::{Containerizer, Found, LaunchSpec};
 use crate::fetcher::Fetches;
 use crate::sandbox::paths;

@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meros_namespaces::of_confined_fetch;
@@ -13,6 +13,7 @@ use meros_proto::ids::ContainerId;
 use meros_proto::v1::container_info::Type;
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{link, v1};
+use meros_runtime::sync::lock;
 use meros_secrets::places::{self, Place};
 use meros_secrets::split_grant;
 use tokio_util::sync::CancellationToken;
@@ -80,7 +81,7 @@ impl FetchAhead {
             Err(why) => return self.answer(key, Err(why), false),
         };
         let namespace = of_confined_fetch(&spec.command).map(str::to_owned);
-        let mut under_way = self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut under_way = lock(&self.under_way);
         if under_way.contains_key(&key) {
             return;
         }
@@ -97,7 +98,7 @@ impl FetchAhead {
         let own = Arc::clone(self);
         tokio::spawn(self.done.clone().run_until_cancelled_owned(async move {
             let result = tokio::time::timeout(DURATION_MAX, own.fetch(spec)).await;
-            own.under_way.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            lock(&own.under_way).remove(&key);
             let too_long = |_| Err(format!("it took more than {} s", DURATION_MAX.as_secs()));
             own.answer(key, result.unwrap_or_else(too_long), false);
         }));

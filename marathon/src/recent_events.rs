@@ -1,12 +1,13 @@
 //! The latest events that matter to people, for the web pages. A new leader starts without any.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use meros_marathon_core::events::{Event, EventKind};
 use meros_marathon_core::path_id::PathId;
 use meros_proto::ids::TaskId;
 use meros_proto::time::Timestamp;
+use meros_runtime::sync::lock;
 use meros_web::show;
 
 const KEPT: usize = 2_000;
@@ -29,7 +30,7 @@ impl RecentEvents {
     pub(crate) fn add(&self, event: &Event) {
         let add = |app: &PathId, what: &str, task: Option<&TaskId>, message: &str| {
             let message = message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
-            let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut kept = lock(&self.0);
             kept.truncate(KEPT - 1);
             kept.push_front(RecentEvent {
                 at: event.at,
@@ -67,6 +68,6 @@ impl RecentEvents {
     }
 
     pub(crate) fn newest_first(&self) -> VecDeque<RecentEvent> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 }

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meros_master_core::{
@@ -16,6 +16,7 @@ use meros_master_core::{
     WatcherRef,
 };
 use meros_runtime::byte_limit::ByteLimit;
+use meros_runtime::sync::lock;
 use meros_web::Changes;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -289,11 +290,6 @@ impl<K: Eq + Hash, T> QueueMap<K, T> {
     fn take_all(&self) -> HashMap<K, Queue<T>> {
         mem::take(&mut *lock(&self.queues))
     }
-}
-
-/// The maps stay valid after a panic: each change is one insert or remove.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Whether an effect may stem from something that pages show. Reading a page must not count.

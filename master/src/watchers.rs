@@ -5,12 +5,13 @@
 //! encoding encodes it for all others.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use meros_master_core::{Change, Snapshot, WatcherRef};
 use meros_proto::recordio;
 use meros_proto::wire::{self, Encoding};
+use meros_runtime::sync::lock;
 use tokio::sync::{broadcast, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -82,7 +83,7 @@ impl Watchers {
     pub(crate) fn add(&self, watcher: WatcherRef) -> (oneshot::Receiver<Watch>, CancellationToken) {
         let (sender, watch) = oneshot::channel();
         let token = CancellationToken::new();
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         if all.is_closed {
             return (watch, token);
         }
@@ -100,7 +101,7 @@ impl Watchers {
     /// Registers a watcher of the master itself, which is neither counted nor disconnected.
     pub(crate) fn add_own(&self, watcher: WatcherRef) -> oneshot::Receiver<Watch> {
         let (sender, watch) = oneshot::channel();
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         if !all.is_closed {
             all.has_own = true;
             all.awaiting_snapshot.insert(watcher, sender);
@@ -109,11 +110,11 @@ impl Watchers {
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.lock().cut_off.len()
+        lock(&self.0).cut_off.len()
     }
 
     pub(crate) fn remove(&self, watcher: WatcherRef) {
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         all.awaiting_snapshot.remove(&watcher);
         all.cut_off.remove(&watcher);
         if all.cut_off.is_empty() && !all.has_own {
@@ -123,7 +124,7 @@ impl Watchers {
 
     /// Sends a watcher its snapshot. It receives every change from now on.
     pub(crate) fn start(&self, watcher: WatcherRef, snapshot: Arc<Snapshot>) {
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         let Some(waiting) = all.awaiting_snapshot.remove(&watcher) else { return };
         let changes = all.changes.get_or_insert_with(|| broadcast::Sender::new(LAG_MAX));
         let changes = changes.subscribe();
@@ -133,7 +134,7 @@ impl Watchers {
 
     /// Sends a change to all watchers.
     pub(crate) fn publish(&self, change: Change) {
-        if let Some(changes) = &self.lock().changes {
+        if let Some(changes) = &lock(&self.0).changes {
             // Fails only if there are no receivers.
             let _ = changes.send(Arc::new(ChangeEvent::new(change)));
         }
@@ -141,12 +142,7 @@ impl Watchers {
 
     /// Ends all streams, because the role stops.
     pub(crate) fn close_all(&self) {
-        *self.lock() = WatcherState { is_closed: true, ..WatcherState::default() };
-    }
-
-    /// The maps stay valid after a panic: each change is one insert or remove.
-    fn lock(&self) -> MutexGuard<'_, WatcherState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0) = WatcherState { is_closed: true, ..WatcherState::default() };
     }
 }
 

@@ -9,6 +9,7 @@ use meros_access::{Acls, Basic};
 use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
 use meros_plugin_api::authz::{Action, Authorizer, Decision, Object};
 use meros_proto::caller::Caller;
+use meros_runtime::sync::lock;
 use meros_runtime::{revocation, text_file};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};
@@ -76,7 +77,7 @@ impl Settings {
         let paths = self.files.iter().map(|file| file.path.clone()).collect();
         let files = Arc::new(Mutex::new(self.files));
         let reload = move || {
-            files.lock().unwrap_or_else(PoisonError::into_inner).iter_mut().for_each(File::reload);
+            lock(&files).iter_mut().for_each(File::reload);
         };
         watch::start(paths, reload.clone()).map_err(failed)?;
         let mut hangups = signal(SignalKind::hangup()).map_err(failed)?;

@@ -8,10 +8,12 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, WeakShared};
+use meros_proto::image_name::ImageName;
+use meros_runtime::sync::lock;
 use meros_runtime::whole_file;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::task::spawn_blocking;
@@ -28,7 +30,6 @@ use crate::proofs::PROOFS;
 use crate::pull::{DOWNLOADS, LAYERS, Puller, STAGING};
 use crate::settings::Settings;
 use crate::tree;
-use meros_proto::image_name::ImageName;
 
 const NAMES: &str = "names.json";
 
@@ -270,6 +271,6 @@ impl Store {
     }
 
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.index)
     }
 }

@@ -3,18 +3,14 @@
 //! A start that passes its deadline keeps its thread, and a new thread replaces that one: so a
 //! sandbox on a file server that doesn't answer costs a thread, not the launcher.
 
-use std::{
-    collections::VecDeque,
-    io,
-    os::fd::{AsFd, BorrowedFd, OwnedFd},
-    sync::{
-        Arc, Condvar, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicI32, Ordering},
-    },
-    thread,
-    time::{Duration, Instant},
-};
+use std::collections::VecDeque;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
+use meros_runtime::sync::lock;
 use rustix::event::{EventfdFlags, eventfd};
 
 use super::{
@@ -346,9 +342,4 @@ fn clean_up(clean: Clean, common: &Common) -> Done {
     }
     common.outputs.finish(&container);
     Done::Cleaned { container, reports }
-}
-
-/// None of our code panics while it holds one of these locks, and their contents stay valid.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

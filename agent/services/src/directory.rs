@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use meros_proto::services::endpoint::Readiness;
 use meros_proto::services::{Endpoint, Update};
+use meros_runtime::sync::lock;
 use meros_services::records::{self, Data};
 use meros_services::{Change, NameHash, Table, names, routes};
 use tokio::sync::{mpsc, watch};
@@ -202,7 +203,7 @@ impl Directory {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -8,13 +8,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
 use meros_agent_network::order::PRIVATE_PORTS;
 use meros_agent_network::{Table, TableGuard, for_containers};
 use meros_proto::resources::{Range, Ranges};
+use meros_runtime::sync::lock;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -267,10 +268,6 @@ impl Filter {
 /// It is named after the agent's port, so that a successor replaces it.
 fn table(agent: SocketAddr) -> Table {
     Table::new(format!("inet meros_private_{}", agent.port()), "incoming")
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

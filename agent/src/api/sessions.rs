@@ -16,6 +16,7 @@ use meros_proto::v1::agent::call::LaunchNestedContainerSession;
 use meros_proto::v1::agent::{ProcessIo, process_io};
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{recordio, v1};
+use meros_runtime::sync::lock;
 use rustix::process::Signal;
 use tokio::sync::{SetOnce, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -25,7 +26,7 @@ use super::answer::{forbidden, invalid};
 use super::operator::answer_encoding;
 use super::target::{ContainerAccess, Target};
 use super::{Answer, Api, Request};
-use crate::containerizer::live::{LiveContainer, lock};
+use crate::containerizer::live::LiveContainer;
 
 pub(super) const RECORDIO: &str = "application/recordio";
 const SESSIONS_MAX: usize = 1_000;

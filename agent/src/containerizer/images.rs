@@ -6,12 +6,12 @@ use std::{fs, io};
 
 use meros_images::{Credentials, Image, LayerFormat, PullRequest, Settings, Store, tree};
 use meros_plugin_api::pulls::Pulls;
+use meros_runtime::sync::lock;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::config::ContainerizerConfig;
 use super::isolators::Privileges;
-use super::live::lock;
 use super::overlay;
 use super::spec::LaunchSpec;
 

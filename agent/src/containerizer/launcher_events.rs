@@ -9,9 +9,10 @@ use std::{io, time::Duration};
 use meros_launcher::wire::{Notice, Order};
 use meros_proto::containers::ContainerExit;
 use meros_proto::ids::ContainerId;
+use meros_runtime::sync::lock;
 use tracing::{debug, info, warn};
 
-use super::live::{LiveContainer, lock};
+use super::live::LiveContainer;
 use super::{
     actor::{Actor, millis},
     container::Stage,

@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use meros_images::Image;
 use meros_proto::containers::ContainerExit;
 use meros_proto::ids::ContainerId;
 use meros_proto::image_check::{CheckSettings, ImageCheck};
+use meros_runtime::sync::lock;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
@@ -120,9 +121,4 @@ impl LiveContainers {
     pub(super) fn remove(&self, id: &ContainerId) {
         lock(&self.0).remove(id);
     }
-}
-
-/// The data of these locks stays valid at every point.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -69,6 +69,5 @@ pub(crate) use isolators::{
     Cgroups, InitProgram, PortProxy, Privileges, default_hostname, fd_path, measure_network,
 };
 pub(crate) use layout::lay_out;
-pub(crate) use live::lock;
 pub(crate) use request::wish_of;
 pub use spec::{LaunchSpec, Nesting};

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use meros_proto::v1::executor::Event;
 use meros_proto::v1::executor::event::Type;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::byte_limit::ByteLimit;
+use meros_runtime::sync::lock;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval_at};
 use tracing::warn;
@@ -108,7 +109,7 @@ impl Streams {
 
     fn queues(&self) -> MutexGuard<'_, HashMap<u64, Queue>> {
         // A panic elsewhere leaves the map whole: each change is one insert or remove.
-        self.0.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.queues)
     }
 }
 

@@ -8,8 +8,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use meros_runtime::sync::lock;
 use tokio::sync::OnceCell;
 
 /// Files of one agent, in a directory that is its own.
@@ -137,7 +138,7 @@ impl Cache {
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
         // A panic elsewhere leaves the map whole: each change is one insert or remove.
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.entries)
     }
 }
 

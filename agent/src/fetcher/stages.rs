@@ -3,12 +3,13 @@
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use std::{fs, io};
 
 use meros_images::tree;
 use meros_proto::v1::command_info::Uri;
+use meros_runtime::sync::lock;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::containerizer::LaunchSpec;
@@ -89,6 +90,6 @@ impl Stages {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<Stage>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }

@@ -9,12 +9,12 @@ use std::{fs, io};
 use meros_agent_core::Input;
 use meros_agent_core::limits::Eviction;
 use meros_proto::ids::ContainerId;
+use meros_runtime::sync::lock;
 use meros_usage_link::{Finding, Policy, VolumeSample};
 use tracing::{info, warn};
 
 use super::admission::Gates;
 use super::consumers::Consumer;
-use crate::containerizer::lock;
 use crate::mailbox::Mailbox;
 use crate::work_dir;
 

@@ -9,6 +9,7 @@ use meros_agent_network::gateway;
 use meros_agent_services::MemberNames;
 use meros_proto::ids::ContainerId;
 use meros_proto::networks::{Condition, Member, Report};
+use meros_runtime::sync::lock;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
@@ -22,7 +23,6 @@ use super::ledger::{Batch, Ledger};
 use super::obstacle::Obstacle;
 use super::rotation::{Rotation, Step};
 use super::stream::Event;
-use crate::containerizer::lock;
 
 const BATCH_MAX: usize = 256;
 /// Between attempts after an error of the kernel or the disk.

@@ -14,10 +14,11 @@ use meros_plugin_api::container_runtime::{
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_proto::v1::container_info::docker_info::Network;
+use meros_runtime::sync::lock;
 use tokio::task::spawn_blocking;
 
 use super::handle::{Networks, Place};
-use crate::containerizer::{InitProgram, LaunchSpec, default_hostname, lock, wish_of};
+use crate::containerizer::{InitProgram, LaunchSpec, default_hostname, wish_of};
 use crate::executor::names::add_resolver;
 use crate::transfer::Process;
 

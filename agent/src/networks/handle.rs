@@ -14,6 +14,7 @@ use meros_agent_network::{ClusterNetwork, Config, Links};
 use meros_agent_services::{MemberNames, PrivatePorts};
 use meros_proto::ids::ContainerId;
 use meros_runtime::inbox::Inbox;
+use meros_runtime::sync::lock;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -27,7 +28,7 @@ use super::journal::Journal;
 use super::ledger::Ledger;
 use super::shared::SharedNetworks;
 use super::stream::{Leader, NO_LEADER};
-use crate::containerizer::{Privileges, lock};
+use crate::containerizer::Privileges;
 
 /// Longer than an election, and the agents' return to the new leader.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);

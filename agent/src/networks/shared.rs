@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 
 use meros_agent_network::Survey;
 use meros_proto::ids::ContainerId;
+use meros_runtime::sync::lock;
 
 use super::claim::Claim;
 use super::handle::Networks;
-use crate::containerizer::lock;
 
 /// For agents on the addresses from 127.0.0.1 to 127.0.0.127 that start one after the other, and whose containers
 /// end with them. Clones lead to the same one.

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
+use meros_runtime::sync::lock;
 use meros_secrets::places;
 use serde::{Deserialize, Serialize};
 
-use crate::containerizer::lock;
 use crate::volumes::Mount;
 
 /// Those of one container.

@@ -17,13 +17,14 @@ use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::labels::IMAGE_VOLUMES;
 use meros_proto::v1;
+use meros_runtime::sync::lock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, warn};
 
 use super::look::aside;
 use super::paths;
-use crate::containerizer::{LaunchSpec, lock};
+use crate::containerizer::LaunchSpec;
 use crate::runtimes::Runtimes;
 use crate::work_dir;
 

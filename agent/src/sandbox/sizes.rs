@@ -9,6 +9,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use meros_runtime::sync::lock;
+
 use crate::limits::Walk;
 
 /// A count is good for so long (Mesos: `--container_disk_watch_interval`).
@@ -98,7 +100,7 @@ impl Sizes {
 impl Shared {
     /// A map is whole at any time.
     fn lock(&self) -> MutexGuard<'_, HashMap<PathBuf, Size>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 }
 

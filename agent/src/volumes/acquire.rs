@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meros_images::Seed;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
+use meros_runtime::sync::lock;
 use meros_volume_link::confirmation::Step;
 use meros_volume_link::{Claim, Claimed, Created};
 use meros_volumes::{Reference, Storage};
@@ -15,7 +16,7 @@ use super::folder::{Mount, Name, Record};
 use super::owners::{self, Shift};
 use super::state::{Opened, Slot, Volumes};
 use super::writers::writer_of;
-use crate::containerizer::{LaunchSpec, lock};
+use crate::containerizer::LaunchSpec;
 
 /// One of a container's volumes.
 pub(super) struct Wish {

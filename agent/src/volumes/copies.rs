@@ -9,12 +9,12 @@ use std::sync::Mutex;
 use std::{fs, io};
 
 use meros_images::Seed;
+use meros_runtime::sync::lock;
 use meros_runtime::{private, whole_file};
 use meros_volumes::{DiskCopy, History, Storage};
 use serde::{Deserialize, Serialize};
 
 use super::folder::{Folder, Name, Record, names_in, unless_missing};
-use crate::containerizer::lock;
 
 const HISTORY: &str = "history-v1.json";
 const NOTES: &str = "notes-v1";

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_core::Input;
+use meros_runtime::sync::lock;
 use meros_volumes::Storage;
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
@@ -18,7 +19,6 @@ use tracing::warn;
 
 use super::folder::Name;
 use super::state::Volumes;
-use crate::containerizer::lock;
 use crate::mailbox::Mailbox;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);

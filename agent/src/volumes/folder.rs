@@ -19,12 +19,11 @@ use std::{fs, io};
 use meros_images::tree;
 use meros_plugin_api::container_runtime::{PersistentVolume, VolumeKind};
 use meros_proto::ids::ContainerId;
+use meros_runtime::sync::lock;
 use meros_runtime::{private, whole_file};
 use meros_volume_link as link;
 use meros_volumes::Volume;
 use serde::{Deserialize, Serialize};
-
-use crate::containerizer::lock;
 
 const RECORD: &str = "volume.json";
 const RETIRED_RECORD: &str = "moved.json";

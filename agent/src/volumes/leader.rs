@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use meros_runtime::sync::lock;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
 use meros_volume_link::confirmation::Step;
@@ -22,7 +23,6 @@ use tracing::warn;
 
 use super::folder::Name;
 use super::state::Volumes;
-use crate::containerizer::lock;
 use crate::link::Registration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

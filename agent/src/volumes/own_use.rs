@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use meros_proto::ids::ContainerId;
+use meros_runtime::sync::lock;
 use meros_volumes::Reference;
 
 use super::acquire::Wish;
 use super::state::{Opened, Volumes};
-use crate::containerizer::lock;
 
 /// Why the agent itself claims a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_runtime::sync::lock;
 use meros_volume_link::{Copies, CopyReport};
 use meros_volumes::DiskCopy;
 use serde_json::json;
@@ -11,7 +12,6 @@ use tonic::{Code, Status};
 use super::folder::Name;
 use super::leader::Session;
 use super::state::Volumes;
-use crate::containerizer::lock;
 
 /// The leader takes each part in a few transactions at most, and has room for a part and one more name.
 const NAMES_PER_CALL: usize = 100;

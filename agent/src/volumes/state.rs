@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, Weak};
 
 use meros_images::Seed;
 use meros_proto::ids::ContainerId;
+use meros_runtime::sync::lock;
 use tokio::sync::{Notify, OwnedMutexGuard, SetOnce};
 
 use super::folder::{Folder, Mount, Name, Record};
 use super::leader::{Leader, Session};
-use crate::containerizer::lock;
 use crate::limits::{Arrival, Limits};
 use crate::runtimes::Runtimes;
 

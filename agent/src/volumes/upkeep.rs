@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use meros_agent_core::Input;
 use meros_runtime::client::role::RoleClient;
+use meros_runtime::sync::lock;
 use meros_volume_link::confirmation::Step;
 use meros_volume_link::{Agent, Duties, Volume};
 use meros_volumes::Storage;
@@ -17,7 +18,6 @@ use tracing::{info, warn};
 use super::folder::{Name, Record};
 use super::leader::name_of;
 use super::state::Volumes;
-use crate::containerizer::lock;
 use crate::mailbox::Mailbox;
 
 /// A task that restarts within this time needs no new claim. It also spaces out repeated jobs.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use meros_images::owner;
 use meros_proto::ids::ContainerId;
 use meros_proto::labels::APP;
+use meros_runtime::sync::lock;
 use meros_volume_link::{WriterNews, WriterVerdict};
 use meros_volumes::{Writer, WriterReport, expected_database};
 use tokio::sync::Notify;
@@ -23,7 +24,7 @@ use super::databases::find_database;
 use super::folder::{Mount, Name};
 use super::leader::name_of;
 use super::state::Volumes;
-use crate::containerizer::{LaunchSpec, lock};
+use crate::containerizer::LaunchSpec;
 
 /// A framework may hear of a writer's end, and launch its successor, before that writer is released.
 const RELEASE_WAIT: Duration = Duration::from_secs(2);

@@ -8,12 +8,13 @@
 //! wake a thread, and a scheduler's pipelined acknowledgements would be handled one by one.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use http::HeaderValue;
 use meros_master_core::StreamRef;
 use meros_proto::caller::Caller;
 use meros_proto::ids::FrameworkId;
+use meros_runtime::sync::lock;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Subscriptions(Arc<Mutex<HashMap<String, Subscription>>>);
@@ -78,7 +79,7 @@ impl Subscriptions {
 
     /// Valid after a panic: each change is one operation.
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Subscription>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -11,13 +11,13 @@ use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
+use meros_runtime::sync::lock;
 use meros_web::Changes;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{acme, certificates, routed_tasks, sources};
-use crate::connections::lock;
 use crate::log::raft::Membership;
 use crate::secrets::Secrets;
 use crate::services::Hub;

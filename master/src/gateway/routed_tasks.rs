@@ -11,12 +11,12 @@ use meros_master_routing::AgentLists;
 use meros_proto::ids::AgentId;
 use meros_proto::link::{FromMaster, RoutedTasks, from_master};
 use meros_runtime::clock::Clock;
+use meros_runtime::sync::lock;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_stream::wrappers::WatchStream;
 
 use super::Gateways;
-use crate::connections::lock;
 
 /// The latest list of each registered agent. A slow agent skips the earlier ones.
 pub(super) type Recipients = HashMap<String, watch::Sender<Option<RoutedTasks>>>;

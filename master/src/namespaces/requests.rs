@@ -3,13 +3,14 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use hyper::body::{Body, Frame, SizeHint};
 use meros_access::Subject;
 use meros_objects::Grant;
 use meros_proto::caller::Caller;
+use meros_runtime::sync::lock;
 
 /// Half of the subscribers that the operator event stream takes.
 const OPEN_REQUESTS_MAX: usize = 500;
@@ -33,8 +34,7 @@ impl OpenRequests {
     pub(crate) fn enter(&self, member: &Caller) -> Result<Place, String> {
         let grants = Subject::of(member).map(|it| it.grants).unwrap_or_default();
         let names = grants.iter().filter_map(|it| Grant::parse(it).ok()?.namespace);
-        let (mut all, mut place) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), Place::default());
+        let (mut all, mut place) = (lock(&self.0), Place::default());
         for name in std::collections::BTreeSet::from_iter(names) {
             let open = all.entry(name.to_owned()).or_default();
             if Arc::strong_count(open) > OPEN_REQUESTS_MAX {

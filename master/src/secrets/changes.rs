@@ -1,9 +1,10 @@
 //! Wakes those who wait for one object, and nobody else.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use meros_objects::{Event, Key};
+use meros_runtime::sync::lock;
 use tokio_util::sync::CancellationToken;
 
 use crate::objects::Objects;
@@ -14,7 +15,7 @@ pub(super) struct Changes(Mutex<BTreeMap<Key, CancellationToken>>);
 impl Changes {
     /// Cancelled at the object's next change, or earlier. Take it before reading the object.
     pub(super) fn next(&self, key: &Key) -> CancellationToken {
-        self.lock().entry(key.clone()).or_default().clone()
+        lock(&self.0).entry(key.clone()).or_default().clone()
     }
 
     /// Never returns.
@@ -24,9 +25,11 @@ impl Changes {
         let mut changed = None;
         loop {
             match changed {
-                Some(key) => self.lock().remove(&key).iter().for_each(CancellationToken::cancel),
+                Some(key) => lock(&self.0).remove(&key).iter().for_each(CancellationToken::cancel),
                 None => {
-                    std::mem::take(&mut *self.lock()).values().for_each(CancellationToken::cancel);
+                    std::mem::take(&mut *lock(&self.0))
+                        .values()
+                        .for_each(CancellationToken::cancel);
                 }
             }
             changed = match events.recv().await {
@@ -35,9 +38,5 @@ impl Changes {
                 Ok(Event::All(_)) | Err(_) => None,
             };
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, CancellationToken>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

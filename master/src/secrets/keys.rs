@@ -16,6 +16,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use meros_access::random;
 use meros_proto::trust::SecretKey;
+use meros_runtime::sync::lock;
 use meros_runtime::{private, whole_file};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
 use ring::digest::{SHA256, digest};
@@ -107,7 +108,7 @@ impl Keys {
     async fn change(&self, change: impl FnOnce(&mut All) + Send + 'static) -> io::Result<()> {
         let Self { path, all } = self.clone();
         let write = move || {
-            let path = path.lock().unwrap_or_else(PoisonError::into_inner);
+            let path = lock(&path);
             let old = all.read().unwrap_or_else(PoisonError::into_inner).clone();
             let mut new = old.clone();
             change(&mut new);

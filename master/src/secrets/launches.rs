@@ -4,7 +4,7 @@
 //! launched the task in.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use meros_master_core::Operation;
 use meros_objects::Key;
@@ -14,6 +14,7 @@ use meros_proto::ids::AgentId;
 use meros_proto::resources::Role;
 use meros_proto::v1;
 use meros_runtime::clock::Clock;
+use meros_runtime::sync::lock;
 use meros_secrets::places::{self, Found, Place};
 use meros_secrets::{FileOptions, GRANT_SEPARATOR, MISSING, Reference, Store, split_grant};
 
@@ -195,11 +196,11 @@ impl LinkGrants {
 
     /// The core has accepted the link's peer as this agent.
     pub(crate) fn register(&self, agent: &AgentId) {
-        *self.agent.lock().unwrap_or_else(PoisonError::into_inner) = Some(agent.clone());
+        *lock(&self.agent) = Some(agent.clone());
     }
 
     pub(super) fn agent(&self) -> Option<AgentId> {
-        self.agent.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.agent).clone()
     }
 
     /// Appends a grant to each reference of a task that was launched in `role`.

@@ -1,6 +1,6 @@
 //! Which tasks use a secret or volume. Only the leader knows, and looks when it is asked: launches keep no index.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use meros_master_core::{Answer, Input, Task};
 use meros_objects::kinds::namespace::Namespace;
@@ -10,6 +10,7 @@ use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Spec};
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1;
+use meros_runtime::sync::lock;
 use meros_secrets::{places, split_grant};
 use tonic::Status;
 
@@ -22,7 +23,7 @@ pub(super) struct Usage(Mutex<Weak<Api>>);
 
 impl Usage {
     pub(super) fn lead(&self, api: &Arc<Api>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(api);
+        *lock(&self.0) = Arc::downgrade(api);
     }
 
     /// The id of such a task. For a namespace, a description of what exists under its name.
@@ -31,7 +32,7 @@ impl Usage {
         objects: &Objects,
         key: Key,
     ) -> Result<Option<String>, Status> {
-        let api = self.0.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        let api = lock(&self.0).upgrade();
         let no_leader = || Status::unavailable("no master leads at the moment");
         let api = api.ok_or_else(no_leader)?;
         if [Network::KIND.name, NetworkPool::KIND.name].contains(&&*key.kind) {

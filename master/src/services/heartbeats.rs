@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use meros_proto::ids::AgentId;
 use meros_proto::services::{Heartbeat, Update, WatchRequest};
+use meros_runtime::sync::lock;
 use meros_services::liveness::{FAILED_MAX, Liveness, Report};
 use meros_services::{Applied, Table};
 use meros_web::Changes;
@@ -68,7 +69,7 @@ impl Arrivals {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<SubscriberId, Heartbeat>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

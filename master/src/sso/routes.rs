@@ -17,6 +17,7 @@ use meros_access::{Failures, api_token};
 use meros_objects::kinds::identity_provider::{IdentityProvider, ProviderStatus};
 use meros_objects::{Key, Spec};
 use meros_runtime::server::Connection;
+use meros_runtime::sync::lock;
 use meros_runtime::tls::identity::Identities;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -28,7 +29,6 @@ use super::SignInError;
 use super::provider::{Grant, Provider, Redeemed};
 use super::sessions::{self, Source};
 use crate::api_tokens::TokenCheck;
-use crate::connections::lock;
 use crate::front::session;
 use crate::secrets::Secrets;
 

@@ -2,7 +2,7 @@
 //!
 //! Any master reads its own replica. Writes go to the store's leader, which takes them only from masters.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meros_proto::state::state_store_client::StateStoreClient;
@@ -10,6 +10,7 @@ use meros_proto::state::{
     Change, CommitRequest, Delete, GetRequest, ListRequest, Row, WatchResponse, change,
     commit_response,
 };
+use meros_runtime::sync::lock;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
 use tokio::sync::watch;
@@ -195,7 +196,7 @@ impl ReservedRows {
                 let attempt_or_pause = async {
                     let answered = attempt.await.ok();
                     if answered.is_none() {
-                        *self.connection.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                        *lock(&self.connection) = None;
                         sleep(RETRY).await;
                     }
                     answered
@@ -213,7 +214,7 @@ impl ReservedRows {
 
     async fn leader(&self) -> Result<Option<StateStoreClient<Channel>>, Status> {
         let Some(address) = self.store.leader() else { return Ok(None) };
-        let known = self.connection.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = lock(&self.connection).clone();
         if let Some((_, channel)) = known.filter(|known| known.0 == address) {
             return Ok(Some(StateStoreClient::new(channel)));
         }
@@ -221,7 +222,7 @@ impl ReservedRows {
         let channel =
             connector.connect(&address, LEADER_WAIT_MAX).await.map_err(Status::unavailable)?;
         let known = Some((address, channel.clone()));
-        *self.connection.lock().unwrap_or_else(PoisonError::into_inner) = known;
+        *lock(&self.connection) = known;
         Ok(Some(StateStoreClient::new(channel)))
     }
 }

@@ -13,6 +13,7 @@ use meros_master_raft::Committed;
 use meros_master_store::{Deadlines, LeaseId, LeaseMode, Op, Refused, State, Usage};
 use meros_proto::time::Mono;
 use meros_runtime::clock::Clock;
+use meros_runtime::sync::lock;
 use tokio::sync::{oneshot, watch};
 use tracing::info;
 
@@ -103,14 +104,14 @@ impl Shared {
 
     /// Keeps a received database until it is restored. If there are several, the newest.
     pub(super) fn set_received(&self, new: ReceivedDatabase) {
-        let mut received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut received = lock(&self.received);
         if received.as_ref().is_none_or(|old| old.applied < new.applied) {
             *received = Some(new);
         }
     }
 
     pub(super) fn take_received(&self) -> Option<ReceivedDatabase> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.received).take()
     }
 
     pub(super) fn database(&self) -> Arc<StoreDatabase> {

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use meros_access::Guard;
@@ -10,6 +10,7 @@ use meros_master_core::Task;
 use meros_master_usage::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
 use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
+use meros_runtime::sync::lock;
 use meros_usage_link::{AppKey, Traffic, task_key};
 use tokio::sync::watch;
 use tonic::service::Routes;
@@ -139,11 +140,6 @@ pub(crate) fn add_services(routes: Routes, api: &Arc<Api>) -> Routes {
 
 pub(super) fn app_from(key: AppKey) -> App {
     App { namespace: key.namespace, framework: key.framework, name: key.app }
-}
-
-/// After a panic, some numbers may be missing. That is no reason to stop the master.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meros_master_core::{Answer, Input, Snapshot};
+use meros_runtime::sync::lock;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::events::{self, Event};
-use super::handle::lock;
 use super::quotas::{self, Cluster, Quotas, Stored};
 use super::stored;
 use super::survey::Survey;

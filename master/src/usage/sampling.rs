@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use meros_master_usage::{AgentReport, Allocation, Sample};
 use meros_runtime::server::Connection;
+use meros_runtime::sync::lock;
 use meros_usage_link::sampling_server::{Sampling, SamplingServer};
 use meros_usage_link::{AgentSamples, SamplingSettings, TaskSample};
 use tokio::time::timeout;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::handle::lock;
 use crate::agents::known::authenticate;
 use crate::api::Api;
 use crate::api::authorize::admits_agent;

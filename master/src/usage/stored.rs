@@ -8,6 +8,7 @@ use std::{fs, io};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use meros_master_usage::History;
 use meros_runtime::server::Connection;
+use meros_runtime::sync::lock;
 use meros_runtime::tls::Party;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::whole_file;
@@ -20,7 +21,7 @@ use tokio_stream::wrappers::WatchStream;
 use tonic::{Code, Request, Response, Status};
 use tracing::{debug, warn};
 
-use super::handle::{Usage, lock};
+use super::handle::Usage;
 use crate::api::Api;
 use crate::log::raft::{Node, RaftStatus, Registry};
 

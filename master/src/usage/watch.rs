@@ -9,6 +9,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use meros_master_core::Snapshot;
 use meros_master_usage::{App, Sample};
 use meros_proto::ids::TaskId;
+use meros_runtime::sync::lock;
 use meros_usage_link::usage_server::{self, UsageServer};
 use meros_usage_link::{
     AppKey, AppUsage, CanaryTraffic, RequestLoad, TaskUsage, UsageUpdate, WatchRequest,
@@ -16,7 +17,7 @@ use meros_usage_link::{
 use tokio::sync::{Notify, watch};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::handle::{Usage, app_from, lock};
+use super::handle::{Usage, app_from};
 use super::rights::Rights;
 use crate::admission::grpc_caller;
 use crate::api::Api;

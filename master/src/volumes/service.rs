@@ -11,6 +11,7 @@ use meros_objects::{Key, Object, Spec};
 use meros_proto::ids::AgentId;
 use meros_runtime::clock::Clock;
 use meros_runtime::server::Connection;
+use meros_runtime::sync::lock;
 use meros_runtime::tls::token::Digest;
 use meros_volume_link::volumes_server::{self, VolumesServer};
 use meros_volume_link::{
@@ -30,7 +31,6 @@ use super::{claims, ledger, moves, reports};
 use crate::agents::known::{authenticate, is_known};
 use crate::api::Api;
 use crate::api::authorize::admits_agent;
-use crate::connections::lock;
 use crate::log::raft::Registry;
 use crate::objects::{ObjectError, Objects};
 

@@ -6,11 +6,12 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use meros_runtime::sync::lock;
 use meros_runtime::tls::Party;
 use meros_runtime::tls::identity::{Identities, Identity};
 use serde::{Deserialize, Serialize};
@@ -137,10 +138,6 @@ fn remember<K: Eq + std::hash::Hash, V>(cache: &mut HashMap<K, V>, key: K, value
         cache.clear();
     }
     cache.insert(key, value);
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn now() -> u64 {

@@ -10,12 +10,13 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use http::{HeaderMap, Method, StatusCode};
 use meros_proto::caller::Caller;
 use meros_runtime::clock::Clock;
+use meros_runtime::sync::lock;
 use serde::Serialize;
 use tracing::error;
 
@@ -160,7 +161,7 @@ impl AuditLog {
     }
 
     fn refusals(&self) -> MutexGuard<'_, Option<Refusals>> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.refusals)
     }
 }
 

@@ -1,12 +1,13 @@
 //! Authentication with `--access cluster`: assertions, API tokens, and passwords of files. Nobody is anonymous.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meros_proto::caller::Caller;
+use meros_runtime::sync::lock;
 use meros_runtime::tls::identity::Identities;
 
 use crate::api_token::{self, ApiTokens};
@@ -63,7 +64,7 @@ impl ClusterAccess {
         let unknown = || Presented { user: String::new(), secret: String::new() };
         let Presented { user, secret } =
             presented(authorization.ok_or_else(wrong)?).unwrap_or_else(unknown);
-        let failures = || self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let failures = || lock(&self.failures);
         let source = peer.map(|peer| peer.ip());
         let is_limited = || failures().is_limited(source, &user, Instant::now());
         let caller = if secret.starts_with(assertion::PREFIX) {

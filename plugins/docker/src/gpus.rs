@@ -1,10 +1,11 @@
 //! Which container has which GPUs. Docker gives the same ones to all containers that only name a number.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
+use meros_runtime::sync::lock;
 
 /// The GPUs that containers have, by number.
 #[derive(Debug, Default)]
@@ -38,7 +39,7 @@ impl Gpus {
         count: usize,
         all: &[u32],
     ) -> Result<Vec<u32>, String> {
-        let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = lock(&self.0);
         let free: Vec<u32> =
             all.iter().copied().filter(|gpu| !taken.contains_key(gpu)).take(count).collect();
         if free.len() < count {
@@ -53,12 +54,12 @@ impl Gpus {
 
     /// Notes what a recovered container has.
     pub(crate) fn restore(&self, container: &ContainerId, gpus: &[u32]) {
-        let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = lock(&self.0);
         taken.extend(gpus.iter().map(|gpu| (*gpu, container.clone())));
     }
 
     pub(crate) fn release(&self, container: &ContainerId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, owner| owner != container);
+        lock(&self.0).retain(|_, owner| owner != container);
     }
 }
 

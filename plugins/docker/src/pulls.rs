@@ -4,13 +4,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bollard::models::CreateImageInfo;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
 use meros_images::{Credentials, ImageName, Keychain, PullRequest};
 use meros_plugin_api::pulls::{self, Progress};
+use meros_runtime::sync::lock;
 
 use crate::confined::ConfinedImages;
 use crate::daemon::{Daemon, Failure, Refusal};
@@ -76,7 +77,7 @@ impl Pulls {
     }
 
     pub(crate) fn pull(&self, daemon: &Arc<Daemon>, key: Key) -> Shared<Pull> {
-        let mut pulls = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pulls = lock(&self.shared);
         let under_way = pulls.get(&key).and_then(WeakShared::upgrade);
         // One that has ended gives its old result to those who still wait, and to nobody else.
         if let Some(pull) = under_way.filter(|pull| pull.peek().is_none()) {

@@ -6,10 +6,12 @@
 
 use std::collections::VecDeque;
 use std::mem;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::sync::lock;
 
 /// The items in all bulky inputs that wait. A larger input waits alone.
 const BULK_MAX: u32 = 2_048;
@@ -151,7 +153,7 @@ impl<I> Inbox<I> {
     }
 
     fn push(&self, priority: Priority, input: I) -> Result<(), Refused> {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.shared.queue);
         if queue.closed {
             return Err(Refused::Stopped);
         }
@@ -168,7 +170,7 @@ impl<I> Inbox<I> {
     ///
     /// Returns false if the inbox is closed and empty.
     pub(crate) fn drain(&self, batch: &mut Vec<I>, most: usize, until: Option<Instant>) -> bool {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.shared.queue);
         while queue.waiting.is_empty() {
             if queue.closed {
                 return false;
@@ -209,12 +211,12 @@ impl<I> Inbox<I> {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().waiting.is_empty()
+        lock(&self.shared.queue).waiting.is_empty()
     }
 
     /// The number of waiting inputs.
     pub fn waiting(&self) -> usize {
-        self.lock().waiting.len()
+        lock(&self.shared.queue).waiting.len()
     }
 
     /// Rejects further inputs. Waiting ones are still handled.
@@ -222,13 +224,8 @@ impl<I> Inbox<I> {
         self.shared.ordinary.close();
         self.shared.urgent.close();
         self.shared.bulk.close();
-        self.lock().closed = true;
+        lock(&self.shared.queue).closed = true;
         self.shared.filled.notify_all();
-    }
-
-    /// Valid after a panic: each change is one operation.
-    fn lock(&self) -> MutexGuard<'_, Queue<I>> {
-        self.shared.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,7 +7,7 @@
 //! [`server`] serves connections on a role's port, [`http`] parses requests and compresses
 //! responses, [`tls`] authenticates the cluster's hosts, [`client`] sends health checks to tasks,
 //! [`task_output`] writes their output, and [`files`] exposes logs and sandboxes. [`work_dir`],
-//! [`private`], [`process_tree`], [`whole_file`], [`host_name`],
+//! [`private`], [`process_tree`], [`whole_file`], [`host_name`], [`sync`],
 //! [`bytes`], [`logging`], [`metrics`] and [`byte_limit`] are small helpers.
 //!
 //! Contains no role's decisions or APIs.
@@ -32,6 +32,7 @@ pub mod metrics;
 pub mod private;
 pub mod process_tree;
 pub mod relaxed_json;
+pub mod sync;
 pub mod task_output;
 pub mod text_file;
 pub mod work_dir;

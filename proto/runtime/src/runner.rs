@@ -13,7 +13,7 @@ use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -25,6 +25,7 @@ use crate::clock::Clock;
 use crate::durable::Durable;
 use crate::inbox::{Bounds, Inbox};
 use crate::metrics::Timer;
+use crate::sync::lock;
 
 /// The maximum number of inputs between two rounds.
 const BATCH_MAX: usize = 4_096;
@@ -266,7 +267,7 @@ impl<F> Committer<F> {
 
     /// Drops the record store before the end is reported, since it may be reopened immediately.
     fn close(&self) {
-        *self.commit.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.commit) = None;
     }
 
     /// Commits batches, all waiting ones together, until the core ends or a commit fails.

@@ -2,8 +2,9 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use meros_runtime::sync::lock;
 use tracing::warn;
 
 use super::file::{Credentials, RegistryAuth};
@@ -65,7 +66,7 @@ impl Keychain {
     }
 
     async fn current(&self, problems: &mut Vec<String>) -> Credentials {
-        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = || lock(&self.last);
         if let Some(file) = self.file.clone() {
             let read = tokio::task::spawn_blocking(move || read(&file)).await;
             match read.unwrap_or_else(|error| Err(error.to_string())) {

@@ -10,13 +10,13 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use meros_runtime::sync::lock;
 use meros_runtime::task_output::open_sandbox;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::FdFlags;
 
 use super::pipes::{Ends, Pipes, name_of};
 use super::task::{PIECE_BYTES, TaskOutput};
-use crate::workers::lock;
 
 /// After a round of short pieces the thread waits so long, so that it doesn't wake for each line.
 const GATHER: Duration = Duration::from_millis(2);

@@ -2,8 +2,9 @@
 
 use std::ffi::CStr;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use meros_runtime::sync::lock;
 use rustix::fs::{self, Mode, OFlags};
 use rustix::io::Result;
 
@@ -23,7 +24,7 @@ pub struct DevicePrograms(Mutex<Option<(Vec<u64>, OwnedFd)>>);
 impl DevicePrograms {
     pub fn attach(&self, cgroup: &CStr, program: &[u64]) -> Result<()> {
         let cgroup = fs::open(cgroup, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *lock(&self.0) {
             Some((known, loaded)) if known == program => attach(&cgroup, loaded),
             last => attach(&cgroup, &last.insert((program.to_vec(), load(program)?)).1),
         }

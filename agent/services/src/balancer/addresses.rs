@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ipnet::Ipv4Net;
+use meros_runtime::sync::lock;
 use meros_services::addresses::candidates;
 
 /// The addresses that are taken on this host, by the balancer and by the services in the cluster's networks.
@@ -56,7 +57,7 @@ impl VirtualAddresses {
     }
 
     fn used(&self) -> MutexGuard<'_, BTreeSet<Ipv4Addr>> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.used)
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hickory_proto::op::{Header, MessageType, ResponseCode};
 use hickory_proto::serialize::binary::BinDecodable;
+use meros_runtime::sync::lock;
 use meros_services::names::below;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
@@ -78,7 +79,7 @@ impl Forwarder {
         if let Some(longest) = fitting.clone().map(|it| it.zone.len()).max() {
             return fitting.filter(|it| it.zone.len() == longest).map(|it| it.server).collect();
         }
-        let mut of_host = self.of_host.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut of_host = lock(&self.of_host);
         of_host.take_if(|(read, _)| read.elapsed() > REREAD_AFTER);
         let read = || {
             let text = std::fs::read_to_string(HOST_CONFIGURATION).unwrap_or_default();

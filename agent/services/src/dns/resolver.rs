@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ipnet::Ipv4Net;
+use meros_runtime::sync::lock;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
@@ -125,11 +126,11 @@ impl Resolver {
     }
 
     fn directory(&self) -> MutexGuard<'_, Option<Arc<Directory>>> {
-        self.0.directory.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.directory)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Listeners>> {
-        self.0.sockets.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.sockets)
     }
 }
 

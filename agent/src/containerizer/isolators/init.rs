@@ -8,9 +8,9 @@ use std::sync::Mutex;
 
 use meros_launcher::INIT_PROGRAM;
 use meros_launcher::setup::MountSource;
+use meros_runtime::sync::lock;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
-use crate::containerizer::live::lock;
 
 /// Where containers have the program. `/dev` is writable in all of them.
 pub(crate) const INIT_PATH: &str = "/dev/init";

@@ -12,13 +12,13 @@ use std::sync::Mutex;
 
 use meros_launcher::sys::check;
 use meros_proto::containers::Limits;
+use meros_runtime::sync::lock;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use tracing::warn;
 
 use super::isolator::{Container, Isolator, Plan};
 use crate::containerizer::config::ContainerizerConfig;
-use crate::containerizer::live::lock;
 use crate::containerizer::state::State;
 
 const PROJECT_QUOTA: i32 = 2;

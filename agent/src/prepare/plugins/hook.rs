@@ -11,6 +11,7 @@ use meros_agent_core::task::PLUGIN_LABEL;
 use meros_plugin_host::protocol::{PrepareResponse, Task};
 use meros_plugin_host::{Host, Plugin};
 use meros_proto::ids::ContainerId;
+use meros_runtime::sync::lock;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::records::{Record, Records};
-use crate::containerizer::lock;
 use crate::prepare::additions::{AddedFile, Additions, Text};
 use crate::prepare::hook::{Hook, Job};
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meros_proto::link::{SecretAnswer, SecretRequest};
+use meros_runtime::sync::lock;
 use tokio::sync::{OnceCell, Semaphore, oneshot};
 
-use crate::containerizer::lock;
 use crate::link::{LinkHandle, Order};
 use crate::prepare::additions::SecretId;
 

@@ -12,11 +12,11 @@ use meros_agent_core::checks::Answer;
 use meros_plugin_api::container_runtime::{ExecCommand, Session};
 use meros_proto::ids::ContainerId;
 use meros_runtime::private;
+use meros_runtime::sync::lock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedMutexGuard;
 use tracing::warn;
 
-use crate::containerizer::lock;
 use crate::health::{answer_of_session, not_started, within};
 use crate::volumes::folder::Name;
 use crate::volumes::state::{Slot, Volumes};

@@ -1,10 +1,11 @@
 //! Durations, sizes and rates of requests, as Marathon's timers, histograms and meters.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use http::{Method, StatusCode};
+use meros_runtime::sync::lock;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -38,7 +39,7 @@ struct Measured {
 
 impl RequestMetrics {
     pub(crate) fn record(&self, method: &Method, status: StatusCode, took: Duration, bytes: usize) {
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         for (name, (distribution, meter)) in METHODS.iter().zip(&mut all.micros) {
             if name.get(1..).is_none_or(|name| name.eq_ignore_ascii_case(method.as_str())) {
                 distribution.record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
@@ -60,14 +61,14 @@ impl RequestMetrics {
                 distribution.shown(1e6, meter.shown(units)),
             )
         };
-        METHODS.into_iter().zip(&mut self.lock().micros).map(timer).collect()
+        METHODS.into_iter().zip(&mut lock(&self.0).micros).map(timer).collect()
     }
 
     /// The sizes by their names.
     pub fn histograms(&self, prefix: &str) -> Vec<(String, Value)> {
         vec![(
             format!("{prefix}.http.responses.size.histogram.bytes"),
-            self.lock().bytes.shown(1.0, json!({})),
+            lock(&self.0).bytes.shown(1.0, json!({})),
         )]
     }
 
@@ -79,7 +80,7 @@ impl RequestMetrics {
                 meter.shown(json!({"units": "events/second"})),
             )
         };
-        (1..).zip(&mut self.lock().by_status).map(meter).collect()
+        (1..).zip(&mut lock(&self.0).by_status).map(meter).collect()
     }
 
     /// Timers and histograms as summaries. Prometheus computes rates itself.
@@ -95,10 +96,6 @@ impl RequestMetrics {
             )
         };
         self.timers(prefix).into_iter().chain(self.histograms(prefix)).map(summary).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Measured> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

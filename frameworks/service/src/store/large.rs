@@ -5,10 +5,11 @@
 //! and throws the rest away.
 
 use std::panic::resume_unwind;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::{iter, thread};
 
 use bytes::{Buf, Bytes};
+use meros_runtime::sync::lock;
 use meros_sdk::state::{Change, Expect, StateError, StateStore, Transaction};
 
 /// Limits of a transaction of the masters' store, with some room for names and numbers.
@@ -48,7 +49,7 @@ pub(super) fn commit(store: &dyn StateStore, changes: Vec<Change>) -> Result<(),
 fn commit_in_any_order(store: &dyn StateStore, parts: Vec<Transaction>) -> Result<(), StateError> {
     let helpers = parts.len().min(AT_ONCE).saturating_sub(1);
     let parts = Mutex::new(parts.into_iter());
-    let rest = || parts.lock().unwrap_or_else(PoisonError::into_inner);
+    let rest = || lock(&parts);
     let work = || {
         let done = iter::from_fn(|| rest().next()).try_for_each(|it| store.commit(it).map(drop));
         // After a failure the others stop too.

@@ -8,10 +8,10 @@ use meros_objects::{Key, Object, Table};
 use meros_plugin_api::authn::Realm;
 use meros_plugin_api::authz::{self, Action};
 use meros_restic::{Backup, Repository, Restic};
+use meros_runtime::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::api::Api;
-use crate::connections::lock;
 use crate::objects::ObjectError;
 
 /// The field of a destination's status that names the row of its credentials.

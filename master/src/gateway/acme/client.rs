@@ -11,13 +11,12 @@ use http_body_util::{BodyExt as _, Limited};
 use instant_acme::{Account, AccountBuilder, BodyWrapper, BytesResponse, Error, HttpClient};
 use meros_master_routing::orders::Failure;
 use meros_objects::kinds::acme::AcmeAccount;
+use meros_runtime::sync::lock;
 use meros_runtime::tls::connect::root_cause;
 use meros_runtime::tls::public::Trust;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::Value;
-
-use crate::connections::lock;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 256 << 10;

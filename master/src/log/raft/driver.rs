@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 use meros_master_raft::{BadMessage, Committed, Group, MemberId, Progress, Role};
@@ -15,6 +15,7 @@ use meros_proto::raft::change::Kind;
 use meros_proto::raft::{Change, Member, Message, Snapshot};
 use meros_proto::time::Mono;
 use meros_runtime::clock::Clock;
+use meros_runtime::sync::lock;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
@@ -71,12 +72,12 @@ pub(super) struct LeaderLease(Mutex<Option<(u64, Mono)>>);
 impl LeaderLease {
     /// Whether the lease for `term` is valid at `now`.
     pub(super) fn holds(&self, term: u64, now: Mono) -> bool {
-        let lease = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lease = *lock(&self.0);
         lease.is_some_and(|(of, until)| of == term && now < until)
     }
 
     fn set(&self, lease: Option<(u64, Mono)>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = lease;
+        *lock(&self.0) = lease;
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use meros_master_raft::{MemberId, RequestError};
 use meros_proto::raft::{Change, Message, Snapshot};
+use meros_runtime::sync::lock;
 use tokio::sync::oneshot;
 
 use super::driver::{PeerInfo, ReadSender};
@@ -87,7 +88,7 @@ impl GroupInbox {
     /// The result of saving a snapshot. Never dropped, since no other snapshot is made until it
     /// arrives.
     pub(super) fn snapshot_saved(&self, saved: io::Result<Snapshot>) {
-        self.put(self.lock(), GroupInput::SnapshotSaved(saved));
+        self.put(lock(&self.shared.queue), GroupInput::SnapshotSaved(saved));
     }
 
     /// Adds any other input.
@@ -95,7 +96,7 @@ impl GroupInbox {
     /// # Errors
     /// Too many inputs wait, or the group has stopped. A sender for the answer is dropped.
     pub(super) fn send(&self, input: GroupInput) -> Result<(), RequestError> {
-        let queue = self.lock();
+        let queue = lock(&self.shared.queue);
         if queue.is_closed || queue.inputs.len() >= INPUTS_MAX {
             return Err(RequestError::Busy);
         }
@@ -116,7 +117,7 @@ impl GroupInbox {
     /// Waits for inputs for the group's thread, at most until `until`. `None`: the group has
     /// stopped.
     pub(super) fn take(&self, until: Option<Instant>) -> Option<Vec<GroupInput>> {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.shared.queue);
         loop {
             if queue.is_closed {
                 return None;
@@ -137,13 +138,13 @@ impl GroupInbox {
 
     /// The current progress, for [`GroupInbox::take_for_committer`].
     pub(super) fn progress(&self) -> u64 {
-        self.lock().progress
+        lock(&self.shared.queue).progress
     }
 
     /// Waits for inputs for a thread that waits for a commit. Returns none once the group made
     /// progress after `progress`.
     pub(super) fn take_for_committer(&self, progress: u64) -> Vec<GroupInput> {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.shared.queue);
         queue.committers += 1;
         while queue.inputs.is_empty() && queue.progress == progress {
             let woken = self.shared.for_committers.wait(queue);
@@ -155,7 +156,7 @@ impl GroupInbox {
 
     /// Entries may have been committed.
     pub(super) fn notify_progress(&self) {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.shared.queue);
         queue.progress += 1;
         if queue.committers > 0 {
             self.shared.for_committers.notify_all();
@@ -164,7 +165,7 @@ impl GroupInbox {
 
     /// Stops the group.
     pub(super) fn close(&self) {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.shared.queue);
         queue.is_closed = true;
         // Drops the senders for answers, which tells their callers.
         queue.inputs.clear();
@@ -172,10 +173,5 @@ impl GroupInbox {
         drop(queue);
         self.shared.for_thread.notify_all();
         self.shared.for_committers.notify_all();
-    }
-
-    /// Valid after a panic: each change is one operation.
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.shared.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

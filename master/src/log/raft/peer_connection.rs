@@ -1,10 +1,11 @@
 //! A connection to another member that is reopened whenever it breaks.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use meros_proto::raft::{Frame, Message, Opening, frame};
 use meros_proto::versions;
+use meros_runtime::sync::lock;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::framed::{self, Closed, FrameWriter};
 use meros_runtime::tls::identity::Identities;
@@ -87,7 +88,7 @@ impl PeerConnection {
 
 impl Connection {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Reconnects until dropped.

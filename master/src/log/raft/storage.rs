@@ -5,13 +5,14 @@
 //! so that one group can't open another's files.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use meros_master_raft::{MemberId, PersistedState, Write, truncate_and_append};
 use meros_proto::raft::{Ballot, Entry, Snapshot};
 use meros_runtime::durable::Durable;
 use meros_runtime::log_file::{LogFile, OpenError, Space};
+use meros_runtime::sync::lock;
 use meros_runtime::whole_file::sync_folder;
 
 use super::record::LogRecord;
@@ -163,12 +164,12 @@ impl Snapshots {
     }
 
     pub(super) fn newest(&self) -> u64 {
-        *self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.newest)
     }
 
     /// Replaces an older snapshot. Does nothing if the file has a newer one.
     pub(super) fn write(&self, snapshot: &Snapshot) -> io::Result<()> {
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = lock(&self.newest);
         if snapshot.index > *newest {
             LogFile::replace(&self.path, &self.name, &LogRecord::snapshot(snapshot))?;
             *newest = snapshot.index;

@@ -9,11 +9,11 @@ use futures_util::{Stream, stream};
 use meros_objects::kinds::volume::csi::{Need, Node};
 use meros_objects::{Event, Key, Object};
 use meros_runtime::clock::Clock;
+use meros_runtime::sync::lock;
 use meros_volume_link::{self as link, CsiOrders};
 use tokio::sync::watch;
 
 use super::rules::{volume_of, with_deletions};
-use crate::connections::lock;
 use crate::objects::Objects;
 
 /// Then an unfinished order may go to another agent, and the trash is searched for volumes whose time is over.

@@ -13,10 +13,11 @@ mod streams;
 mod volumes;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use bollard::Docker;
+use meros_runtime::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -80,11 +81,11 @@ impl Daemon {
     }
 
     fn note_answer(&self) {
-        *self.last_answer.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *lock(&self.last_answer) = Instant::now();
     }
 
     fn last_answer(&self) -> Instant {
-        *self.last_answer.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.last_answer)
     }
 
     /// Sends a request and waits for the whole answer, at most as long as `limit`.

@@ -5,7 +5,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
+
+use crate::sync::lock;
 
 static IS_ANY: AtomicBool = AtomicBool::new(false);
 /// Below which folder, and how many more succeed before one fails.
@@ -41,5 +43,5 @@ pub(super) fn point(path: &Path) -> io::Result<()> {
 }
 
 fn faults() -> MutexGuard<'static, Vec<(PathBuf, u32)>> {
-    FAULTS.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&FAULTS)
 }

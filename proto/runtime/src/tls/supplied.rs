@@ -5,7 +5,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
@@ -14,6 +14,7 @@ use tracing::{info, warn};
 use webpki::EndEntityCert;
 
 use super::identity::crypto;
+use crate::sync::lock;
 use crate::text_file;
 
 /// The files of a certificate with its chain, and of its key, in PEM. Clones share what was read.
@@ -48,7 +49,7 @@ impl SuppliedCertificate {
 
     /// The last valid contents of the files. Blocks.
     pub(super) fn current(&self) -> Arc<Loaded> {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = lock(&self.read);
         let now = stamps(&self.files);
         if std::mem::replace(&mut read.0, now) != now {
             match Loaded::read(&self.files) {

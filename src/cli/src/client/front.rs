@@ -3,10 +3,11 @@
 //! That is tried only for a role whose address the user has left out. Older masters don't forward, and then
 //! the default address is used, as before.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use meros_runtime::host_name::MASTER_PORT;
+use meros_runtime::sync::lock;
 use meros_sdk::http::Method;
 use meros_web::front::FORWARDS_HEADER;
 use tokio::sync::OnceCell;
@@ -33,11 +34,11 @@ impl Implied {
         let (default, masters) = (default.to_owned(), masters.to_owned());
         let implied = Self { role, default, masters, bases: OnceCell::new() };
         // A command has two of them.
-        IMPLIED.lock().unwrap_or_else(PoisonError::into_inner).push(Box::leak(Box::new(implied)));
+        lock(&IMPLIED).push(Box::leak(Box::new(implied)));
     }
 
     pub(super) fn at(role: &str, address: &str) -> Option<&'static Self> {
-        let all = IMPLIED.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = lock(&IMPLIED);
         all.iter().copied().find(|it| it.role == role && it.default == address)
     }
 

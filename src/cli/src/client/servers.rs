@@ -6,10 +6,11 @@
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use meros_runtime::host_name;
+use meros_runtime::sync::lock;
 use meros_sdk::http::{HttpClient, HttpError, Limits, Method, Response, StatusCode, Streaming};
 
 /// Longer than Marathon's default `--leader-timeout`.
@@ -291,7 +292,7 @@ pub(super) fn is_loopback(address: &str) -> bool {
 }
 
 fn with_silent(act: impl FnOnce(&mut Vec<String>)) {
-    act(&mut SILENT.lock().unwrap_or_else(PoisonError::into_inner));
+    act(&mut lock(&SILENT));
 }
 
 /// Sorts a server last if it was silent, and before those if another role on its host was.

@@ -7,11 +7,12 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{io, mem, thread};
 
 use ipnet::Ipv4Net;
+use meros_runtime::sync::lock;
 use tracing::warn;
 
 use super::channel::{Channel, Message, Signal};
@@ -64,7 +65,7 @@ impl Fallback {
             command.current_dir("/").process_group(0).stdout(Stdio::null()).stderr(Stdio::null());
             command
         });
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         *state = State { work_dir: agent.work_dir.clone(), command, ..State::default() };
         state.channel = connect(&agent.work_dir).ok();
         match state.channel.as_ref().map(list) {
@@ -80,7 +81,7 @@ impl Fallback {
 
     /// The inherited sockets of our address in a subnet, or else new ones. The fallback gets them too.
     pub(in crate::dns) fn bind(&self, own: Ipv4Net, port: u16) -> io::Result<Sockets> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let address = std::net::SocketAddr::from((own.addr(), port));
         let is_wanted = |it: &Sockets| it.udp.local_addr().is_ok_and(|it| it == address);
         let sockets = match state.inherited.iter().position(is_wanted) {
@@ -99,7 +100,7 @@ impl Fallback {
 
     /// Ends the earlier agent's fallback, and starts our own. Only the first call has an effect.
     pub(crate) fn take_over(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if mem::replace(&mut state.has_taken_over, true) {
             return;
         }
@@ -116,33 +117,29 @@ impl Fallback {
 
     /// For an agent that leaves for good.
     pub(crate) fn end(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         state.command = None;
         state.end_process();
     }
 
     /// Lets the process answer.
     pub(crate) fn release(&self) {
-        *self.lock() = State { has_taken_over: true, ..State::default() };
+        *lock(&self.0) = State { has_taken_over: true, ..State::default() };
     }
 
     fn supervise(&self, mut started: io::Result<Child>) {
         let mut pause = RESTART_PAUSE_MIN;
         loop {
             let outcome = started.and_then(|mut child| child.wait());
-            if self.lock().command.is_none() {
+            if lock(&self.0).command.is_none() {
                 return;
             }
             let why = outcome.map_or_else(|error| error.to_string(), |status| status.to_string());
             warn!(why, "the DNS fallback isn't running; starting it again");
             thread::sleep(pause);
             pause = (pause * 2).min(RESTART_PAUSE_MAX);
-            started = self.lock().start_process();
+            started = lock(&self.0).start_process();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

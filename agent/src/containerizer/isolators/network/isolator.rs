@@ -11,6 +11,7 @@ use meros_agent_network::{Access, Bridge, TableGuard};
 use meros_agent_services::Resolver;
 use meros_launcher::setup::SetupStep;
 use meros_proto::containers::DEFAULT_BRIDGE;
+use meros_runtime::sync::lock;
 use tracing::warn;
 
 use super::namespace;
@@ -19,7 +20,7 @@ use crate::containerizer::cni::Connection;
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
 use crate::containerizer::isolators::privileges::Privileges;
-use crate::containerizer::live::{LiveContainer, lock};
+use crate::containerizer::live::LiveContainer;
 use crate::containerizer::request::{Network, PortMapping};
 use crate::containerizer::state::State;
 use crate::networks::Attachment;

@@ -3,12 +3,12 @@
 use std::sync::Mutex;
 
 use meros_launcher::setup::{Instruction, SetupStep};
+use meros_runtime::sync::lock;
 use meros_runtime::text_file;
 
 use super::{built_in, filter, profile};
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
-use crate::containerizer::live::lock;
 use crate::containerizer::process_user::Mapping;
 use crate::sandbox::paths::within;
 

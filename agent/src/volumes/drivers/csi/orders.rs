@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use meros_agent_core::Input;
+use meros_runtime::sync::lock;
 use meros_volume_link::{CsiDrivers, Volume};
 use meros_volumes::Storage;
 use meros_volumes::csi::{Change, ResizeStep};
@@ -15,7 +16,6 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::Csi;
-use crate::containerizer::lock;
 use crate::mailbox::Mailbox;
 use crate::volumes::folder::Record;
 use crate::volumes::state::Volumes;

@@ -1,9 +1,10 @@
 //! The open terminals of this process, and their owners.
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use http::StatusCode;
+use meros_runtime::sync::lock;
 use tokio::sync::watch;
 
 use super::command::Command;
@@ -39,7 +40,7 @@ impl Session {
     ) -> Result<Arc<Self>, Rejection> {
         let owner = request.caller.principal.clone();
         let browser = request.query.filled("browser").map(str::to_owned);
-        let mut open = OPEN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&OPEN);
         open.retain(|it| it.strong_count() > 0);
         let own =
             Vec::from_iter(open.iter().filter_map(Weak::upgrade).filter(|it| it.owner == owner));
@@ -65,7 +66,7 @@ impl Session {
     /// The session that `request` names, if it is the caller's.
     pub(super) fn of(request: &Request) -> Result<Arc<Self>, Rejection> {
         let id = request.query.get("session").unwrap_or_default();
-        let open = OPEN.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = lock(&OPEN);
         let mut all = open.iter().filter_map(Weak::upgrade);
         all.find(|it| it.owner == request.caller.principal && it.id == id)
             .ok_or_else(|| Rejection::new(StatusCode::NOT_FOUND, "You have no such terminal."))
