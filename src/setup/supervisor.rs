@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use meros_cli::{Failure, errln};
+use meros_runtime::backoff::Backoff;
 use nix::unistd;
 use rustix::fs::Mode;
 use rustix::process::{self, Pid, Signal};
@@ -65,7 +66,7 @@ struct Process {
     program: PathBuf,
     child: Option<Child>,
     started: Instant,
-    delay: Duration,
+    backoff: Backoff,
     next_start: Option<Instant>,
     is_leaving: bool,
 }
@@ -178,7 +179,7 @@ impl Keeper {
             program: program.to_owned(),
             child: None,
             started: Instant::now(),
-            delay: DELAY_MIN,
+            backoff: Backoff::new(DELAY_MIN, DELAY_MAX),
             next_start: None,
             is_leaving: false,
         };
@@ -220,7 +221,8 @@ impl Process {
                     self.stop().await;
                 }
                 if self.child.is_none() {
-                    (self.is_leaving, self.delay) = (false, DELAY_MIN);
+                    self.is_leaving = false;
+                    self.backoff.reset();
                     self.spawn();
                 }
                 let _ = done.send(());
@@ -271,12 +273,12 @@ impl Process {
             let _ = Mark::Refused(self.role).set();
         }
         if self.started.elapsed() >= DELAY_MAX {
-            self.delay = DELAY_MIN;
+            self.backoff.reset();
         }
         let how = status.map(|it| format!(" ({it})")).unwrap_or_default();
-        errln!("{} has ended{how}; it starts again in {:?}", self.role, self.delay);
-        self.next_start = Some(Instant::now() + self.delay);
-        self.delay = (self.delay * 2).min(DELAY_MAX);
+        let delay = self.backoff.next_pause();
+        errln!("{} has ended{how}; it starts again in {delay:?}", self.role);
+        self.next_start = Some(Instant::now() + delay);
     }
 
     async fn stop(&mut self) {

@@ -10,6 +10,7 @@ use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::subnets::{Ledger, SUBNETS_MAX};
 use meros_objects::{Key, Object, Spec};
 use meros_proto::networks::Report;
+use meros_runtime::backoff::Backoff;
 use serde_json::json;
 use tokio::time::sleep;
 use tracing::warn;
@@ -56,13 +57,13 @@ pub(super) async fn create_first_pool(objects: &Objects, pool: Option<NetworkPoo
 /// Returns only if the registry has failed.
 pub(super) async fn run(networks: &Networks) {
     let Ok(mut departures) = networks.masters.read_state(Registry::departures) else { return };
-    let (mut has_departures, mut pause) = (true, RETRY_PAUSE);
+    let (mut has_departures, mut backoff) = (true, Backoff::new(RETRY_PAUSE * 2, PAUSE_MAX));
     loop {
         if has_departures {
             has_departures = release(networks).await.is_err();
         }
         let has_failed = assign(networks).await.is_err() || has_departures;
-        pause = if has_failed { PAUSE_MAX.min(pause * 2) } else { RETRY_PAUSE };
+        let pause = backoff.pause_if(has_failed).unwrap_or_default();
         tokio::select! {
             () = networks.review.notified() => {}
             Ok(()) = departures.changed() => has_departures = true,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use meros_objects::Object;
 use meros_objects::kinds::keyring::{Keyring, KeysInUse};
 use meros_proto::state::{Change, change};
+use meros_runtime::backoff::Backoff;
 use serde_json::json;
 use tracing::{info, warn};
 
@@ -16,7 +17,7 @@ use crate::objects::{ObjectError, put_row};
 
 /// Fewer than a transaction may have.
 const ROWS_AT_ONCE: u32 = 100;
-const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 impl Secrets {
@@ -26,16 +27,17 @@ impl Secrets {
     }
 
     async fn follow_keyring(&self) {
-        let (mut status, mut pause) = (self.peers.registry.status(), PAUSE_MIN);
+        let (mut status, mut backoff) =
+            (self.peers.registry.status(), Backoff::new(PAUSE_MIN, PAUSE_MAX));
         loop {
             let changed = self.changes.next(&Keyring::key());
             let leads = matches!(*status.borrow_and_update(), RaftStatus::Leading { .. });
             let failure = self.settle(leads).await.err();
+            let pause = backoff.pause_if(failure.is_some()).unwrap_or_default();
             // The first attempts of a new master may come before it knows the others.
-            if let Some(error) = failure.as_ref().filter(|_| pause > PAUSE_MAX / 8) {
+            if let Some(error) = failure.as_ref().filter(|_| pause > PAUSE_MAX / 4) {
                 warn!(%error, "cannot bring the keys of the secrets up to date");
             }
-            pause = if failure.is_some() { PAUSE_MAX.min(pause * 2) } else { PAUSE_MIN };
             tokio::select! {
                 () = changed.cancelled() => {}
                 Ok(()) = status.changed() => {}

@@ -7,7 +7,7 @@
 //! [`server`] serves connections on a role's port, [`http`] parses requests and compresses
 //! responses, [`tls`] authenticates the cluster's hosts, [`client`] sends health checks to tasks,
 //! [`task_output`] writes their output, and [`files`] exposes logs and sandboxes. [`work_dir`],
-//! [`private`], [`process_tree`], [`whole_file`], [`host_name`], [`sync`],
+//! [`private`], [`process_tree`], [`whole_file`], [`host_name`], [`sync`], [`backoff`],
 //! [`bytes`], [`logging`], [`metrics`] and [`byte_limit`] are small helpers.
 //!
 //! Contains no role's decisions or APIs.
@@ -24,6 +24,7 @@ pub mod log_file;
 pub mod runner;
 pub mod whole_file;
 
+pub mod backoff;
 pub mod byte_limit;
 pub mod bytes;
 pub mod host_name;

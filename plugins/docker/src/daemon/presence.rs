@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use meros_runtime::backoff::Backoff;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -27,7 +28,7 @@ impl Daemon {
     ///
     /// It holds a stream of events that breaks with the daemon, and brings a message when its configuration changes.
     pub(crate) async fn watch(&self, on_change: impl Fn(&DaemonInfo)) {
-        let mut pause = BACK_OFF_MIN;
+        let mut backoff = Backoff::new(BACK_OFF_MIN, BACK_OFF_MAX);
         loop {
             match self.info().await {
                 Ok(info) => {
@@ -44,7 +45,7 @@ impl Daemon {
                     self.set_inventory(Vec::new());
                     self.info.send_replace(None);
                     if since.elapsed() > BACK_OFF_MAX {
-                        pause = BACK_OFF_MIN;
+                        backoff.reset();
                     }
                 }
                 Err(failure) => {
@@ -53,8 +54,7 @@ impl Daemon {
                     }
                 }
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(BACK_OFF_MAX);
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 
@@ -127,15 +127,14 @@ impl Daemon {
         F: FnMut() -> A,
         A: Future<Output = Result<T, Failure>>,
     {
-        let mut pause = BACK_OFF_MIN;
+        let mut backoff = Backoff::new(BACK_OFF_MIN, BACK_OFF_MAX);
         loop {
             match request().await {
                 Ok(answer) => return Ok(answer),
                 Err(Failure::Refused(refusal)) => return Err(refusal),
                 Err(Failure::NoAnswer(_)) => {}
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(BACK_OFF_MAX);
+            tokio::time::sleep(backoff.next_pause()).await;
             self.present().await;
         }
     }

@@ -12,6 +12,7 @@ use super::Party;
 use super::enrol::{self, JoinError};
 use super::identity::{Identities, Identity};
 use super::token::Invitation;
+use crate::backoff::Backoff;
 
 /// The pause after no master has renewed the certificate.
 const RETRY_DELAY: Duration = Duration::from_secs(3_600);
@@ -116,10 +117,9 @@ impl Membership {
         let naming = async {
             loop {
                 self.0.unnamed.notified().await;
-                let mut pause = Duration::from_secs(1);
+                let mut backoff = Backoff::new(Duration::from_secs(1), RETRY_DELAY);
                 while self.add_names(&masters()).await.is_err() {
-                    sleep(pause).await;
-                    pause = (pause * 2).min(RETRY_DELAY);
+                    sleep(backoff.next_pause()).await;
                 }
             }
         };

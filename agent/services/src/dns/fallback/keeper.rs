@@ -12,6 +12,7 @@ use std::time::Duration;
 use std::{io, mem, thread};
 
 use ipnet::Ipv4Net;
+use meros_runtime::backoff::Backoff;
 use meros_runtime::sync::lock;
 use tracing::warn;
 
@@ -128,7 +129,7 @@ impl Fallback {
     }
 
     fn supervise(&self, mut started: io::Result<Child>) {
-        let mut pause = RESTART_PAUSE_MIN;
+        let mut backoff = Backoff::new(RESTART_PAUSE_MIN, RESTART_PAUSE_MAX);
         loop {
             let outcome = started.and_then(|mut child| child.wait());
             if lock(&self.0).command.is_none() {
@@ -136,8 +137,7 @@ impl Fallback {
             }
             let why = outcome.map_or_else(|error| error.to_string(), |status| status.to_string());
             warn!(why, "the DNS fallback isn't running; starting it again");
-            thread::sleep(pause);
-            pause = (pause * 2).min(RESTART_PAUSE_MAX);
+            thread::sleep(backoff.next_pause());
             started = lock(&self.0).start_process();
         }
     }
