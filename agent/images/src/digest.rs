@@ -21,7 +21,7 @@ impl Digest {
     }
 
     fn from_hash(hash: ring::digest::Digest) -> Self {
-        let digits: String = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let digits = hex::encode(hash);
         Self(format!("{PREFIX}{digits}"))
     }
 

@@ -80,5 +80,5 @@ pub(crate) fn succeeds(command: &mut Command) -> bool {
 /// Hexadecimal digits that stand for a text in the name of a device, set or chain.
 pub(crate) fn digest(text: &str, digits: usize) -> String {
     let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
-    hash.as_ref().iter().take(digits / 2).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&hash.as_ref()[..digits / 2])
 }

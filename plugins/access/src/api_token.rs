@@ -31,11 +31,11 @@ pub trait ApiTokens: Send + Sync {
 /// # Panics
 /// The operating system provides no random bytes.
 pub fn generate(key: &Key) -> String {
-    format!("{PREFIX}{}_{}_{}", key.namespace, key.name, hex(&random::<32>()))
+    format!("{PREFIX}{}_{}_{}", key.namespace, key.name, hex::encode(random::<32>()))
 }
 
 pub fn hash(token: &str) -> String {
-    hex(digest(&SHA256, token.as_bytes()).as_ref())
+    hex::encode(digest(&SHA256, token.as_bytes()))
 }
 
 /// The token in a header `Authorization`, whether it is valid or not.
@@ -90,9 +90,4 @@ pub fn holder(table: &Table, token: &str, now: Timestamp) -> Result<Subject, Ref
     grants.sort_unstable();
     grants.dedup();
     Ok(Subject { principal: status.principal, groups, grants })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digit = |it: u8| char::from(b"0123456789abcdef"[usize::from(it)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }

@@ -74,7 +74,7 @@ impl Certificate {
 /// The holder of a host's first key.
 pub fn holder_of(key: &[u8]) -> String {
     let digest = digest(&SHA256, key);
-    digest.as_ref()[..HOLDER_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest.as_ref()[..HOLDER_BYTES])
 }
 
 pub fn holder_name(holder: &str) -> String {

@@ -64,14 +64,16 @@ pub(super) fn set(device: &str, settings: &[Setting<'_>]) -> io::Result<()> {
     let mut request = "set=1\n".to_owned();
     for setting in settings {
         let _ = match setting {
-            Setting::PrivateKey(key) => writeln!(request, "private_key={}", hex(key)),
+            Setting::PrivateKey(key) => writeln!(request, "private_key={}", hex::encode(key)),
             Setting::Port(port) => writeln!(request, "listen_port={port}"),
-            Setting::Peer(key, None) => writeln!(request, "public_key={}\nremove=true", hex(key)),
+            Setting::Peer(key, None) => {
+                writeln!(request, "public_key={}\nremove=true", hex::encode(key))
+            }
             Setting::Peer(key, Some(PeerSettings { endpoint, sources })) => write!(
                 request,
                 "public_key={}\nendpoint={endpoint}\nreplace_allowed_ips=true\n{}\
                  persistent_keepalive_interval={KEEPALIVE_SECONDS}\n",
-                hex(key),
+                hex::encode(key),
                 String::from_iter(sources.iter().map(|it| format!("allowed_ip={it}\n")))
             ),
         };
@@ -127,11 +129,6 @@ fn socket(device: &str) -> PathBuf {
     PathBuf::from(format!("{SOCKETS}/{device}.sock"))
 }
 
-fn hex(key: &[u8; 32]) -> String {
-    key.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn key_of(hex: &str) -> Option<PublicKey> {
-    let byte = |index: usize| u8::from_str_radix(hex.get(2 * index..2 * index + 2)?, 16).ok();
-    (0..32).map(byte).collect::<Option<Vec<u8>>>()?.try_into().ok()
+fn key_of(digits: &str) -> Option<PublicKey> {
+    hex::decode(digits).ok()?.try_into().ok()
 }

@@ -53,7 +53,7 @@ impl Authority {
     pub(crate) fn fingerprint(&self) -> String {
         let digest =
             base64::prelude::BASE64_URL_SAFE_NO_PAD.decode(Digest::of(&self.0).to_string());
-        digest.unwrap_or_default().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(digest.unwrap_or_default())
     }
 
     /// Returns it in PEM, if it has `fingerprint`.
