@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_runtime::client::outside;
 use reqwest::{Client, Response, StatusCode, Url, redirect};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -114,8 +115,7 @@ impl Sources {
     fn client(&self, is_shared: bool) -> &Client {
         let client = if is_shared { &self.shared_client } else { &self.client };
         client.get_or_init(|| {
-            let builder = Client::builder()
-                .tls_backend_preconfigured(meros_runtime::tls::public::client_config())
+            let builder = outside::builder(meros_runtime::tls::public::client_config())
                 .user_agent(concat!("meros-agent/", env!("CARGO_PKG_VERSION")))
                 .redirect(redirect::Policy::limited(REDIRECTIONS_MAX))
                 .connect_timeout(self.patience)

@@ -7,14 +7,12 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use meros_objects::kinds::identity_provider::IdentityProvider;
+use meros_runtime::client::outside;
 use meros_runtime::clock::Clock;
 use meros_runtime::tls::connect::root_cause;
-use meros_runtime::tls::public::Trust;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
-use reqwest::{Client, RequestBuilder, StatusCode, Url, redirect};
+use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use ring::digest::{SHA256, digest};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
@@ -75,17 +73,8 @@ impl Provider {
     /// `spec` has the client secret, if there is one.
     pub(super) async fn new(spec: IdentityProvider) -> Result<Self, String> {
         let issuer = parse_url(&spec.issuer, true).map_err(|why| format!("issuer: {why}"))?;
-        let pem = spec.authority.as_deref().unwrap_or_default();
-        let own = Vec::from_iter(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
-        if own.is_empty() && spec.authority.is_some() {
-            return Err("authority: it has no certificate in PEM".to_owned());
-        }
-        let trust = tokio::task::spawn_blocking(|| Trust::of_host(own)).await;
-        let tls = trust.map_err(|it| it.to_string())?.into_builder().with_no_client_auth();
-        let client = Client::builder()
-            .tls_backend_preconfigured(tls)
-            // The secret would go along to wherever these lead.
-            .redirect(redirect::Policy::none())
+        let client = outside::trusting(spec.authority.as_deref())
+            .await?
             .user_agent("Meros")
             // A code can't be sent twice, so it must not meet a connection that the provider has closed.
             .pool_max_idle_per_host(0)

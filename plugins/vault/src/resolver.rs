@@ -6,9 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_plugin_api::container_runtime::BoxFuture;
 use meros_plugin_api::secret_resolver::{Lookup, ResolveError, SecretResolver};
+use meros_runtime::client::outside;
 use meros_runtime::tls::connect::root_cause;
 use reqwest::header::HeaderValue;
-use reqwest::{Client, StatusCode, Url, redirect};
+use reqwest::{Client, StatusCode, Url};
 use serde_json::Value;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,10 +32,7 @@ impl Vault {
         mount: String,
         prefix: String,
     ) -> Result<Self, String> {
-        let client = Client::builder()
-            .tls_backend_preconfigured(meros_runtime::tls::public::client_config())
-            // The token would go along to wherever these lead.
-            .redirect(redirect::Policy::none())
+        let client = outside::builder(meros_runtime::tls::public::client_config())
             .no_proxy()
             .timeout(ANSWER_TIMEOUT)
             .build();

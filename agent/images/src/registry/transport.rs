@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use meros_runtime::client::outside;
 use meros_runtime::tls::public::Trust;
-use reqwest::{Client, Proxy, Url, redirect};
+use reqwest::{Client, Proxy, Url};
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -35,10 +36,8 @@ pub(super) fn client(
 ) -> (Client, Vec<String>) {
     let (proxies, mut problems) = (settings.proxies.clone(), Vec::new());
     let tls = tls(&settings.certificates.join(host), is_insecure, &mut problems);
-    let client = Client::builder()
-        .tls_backend_preconfigured(tls)
+    let client = outside::builder(tls)
         .proxy(Proxy::custom(move |url| proxies.for_url(url).map(|it| it.0.to_owned())))
-        .redirect(redirect::Policy::none())
         .user_agent(concat!("meros-agent/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(settings.stall_timeout.min(CONNECT_TIME_MAX))
         .read_timeout(settings.stall_timeout);

@@ -3,6 +3,7 @@
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
+use meros_runtime::client::outside;
 use serde_json::{Value, json};
 
 use super::{Creation, Driver, Opened, STEP_WAIT_MAX, Scope, Step, is_mount_point};
@@ -141,11 +142,9 @@ impl Plugin<'_> {
 
 /// Returns whether the status means success, and the body. One that is too long is cut.
 async fn post(socket: PathBuf, method: &str, request: &Value) -> reqwest::Result<(bool, Vec<u8>)> {
-    let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(meros_runtime::tls::public::client_config())
+    let client = outside::builder(meros_runtime::tls::public::client_config())
         .unix_socket(socket)
         .no_proxy()
-        .redirect(reqwest::redirect::Policy::none())
         .timeout(STEP_WAIT_MAX)
         .build()?;
     let sent = client.post(format!("http://plugin/{method}")).body(request.to_string());

@@ -11,9 +11,9 @@ use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
 use meros_batch_core::notices::Undelivered::{self, Permanent, Temporary};
 use meros_batch_core::notices::{Notice, Recipient};
 use meros_batch_core::{Input, Job};
+use meros_runtime::client::outside;
 use meros_runtime::inbox::Inbox;
 use meros_runtime::tls::public::{Trust, client_config};
-use reqwest::redirect::Policy;
 use serde_json::Value;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -88,11 +88,9 @@ impl Notifier {
         let (url, to) = self.flags.webhook(url).map_err(Permanent)?;
         let addresses = to.resolve(&self.flags.notify_hosts).await?;
         let failed = |error: reqwest::Error| Temporary(describe(&to.host, &error.without_url()));
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(TLS.clone())
+        let client = outside::builder(TLS.clone())
             .user_agent(meros_proto::versions::SERVER_HEADER)
             .resolve_to_addrs(&to.host, &addresses)
-            .redirect(Policy::none())
             .no_proxy()
             .build()
             .map_err(failed)?;

@@ -11,11 +11,9 @@ use http_body_util::{BodyExt as _, Limited};
 use instant_acme::{Account, AccountBuilder, BodyWrapper, BytesResponse, Error, HttpClient};
 use meros_master_routing::orders::Failure;
 use meros_objects::kinds::acme::AcmeAccount;
+use meros_runtime::client::outside;
 use meros_runtime::sync::lock;
 use meros_runtime::tls::connect::root_cause;
-use meros_runtime::tls::public::Trust;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use serde_json::Value;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,17 +34,9 @@ pub(super) struct Client {
 impl Client {
     pub(super) async fn new(spec: &AcmeAccount) -> Result<Self, String> {
         let url: Uri = spec.directory.parse().map_err(|_| "directory: it is no valid URL")?;
-        let pem = spec.authority.as_deref().unwrap_or_default();
-        let own = Vec::from_iter(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
-        if own.is_empty() && spec.authority.is_some() {
-            return Err("authority: it has no certificate in PEM".to_owned());
-        }
-        let trust = tokio::task::spawn_blocking(|| Trust::of_host(own)).await;
-        let tls = trust.map_err(|it| it.to_string())?.into_builder().with_no_client_auth();
-        let http = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
+        let http = outside::trusting(spec.authority.as_deref())
+            .await?
             .https_only(true)
-            .redirect(reqwest::redirect::Policy::none())
             .timeout(ANSWER_TIMEOUT);
         let is_local = matches!(url.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
         let http = if is_local { http.no_proxy() } else { http };
