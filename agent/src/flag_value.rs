@@ -25,7 +25,7 @@ pub enum ConfigError {
 /// # Errors
 /// [`ConfigError::Flag`].
 pub(crate) fn span(flag: &'static str, text: &str) -> Result<Duration, ConfigError> {
-    spans::parse(text).map_err(|error| bad(flag, error))
+    spans::parse_typed(text).map_err(|error| bad(flag, error))
 }
 
 /// The error of a flag.

@@ -355,7 +355,7 @@ impl Default for Flags {
 
 /// Parses a duration above zero.
 fn duration(text: &str) -> Result<Duration, String> {
-    match spans::parse(text) {
+    match spans::parse_typed(text) {
         Ok(Duration::ZERO) => Err("must be more than nothing".to_owned()),
         Ok(span) => Ok(span),
         Err(error) => Err(error.to_string()),

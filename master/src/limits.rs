@@ -43,7 +43,7 @@ impl FromStr for RateLimit {
         let shape = || "must be a number and a time, as 1/20mins".to_owned();
         let (count, per) = text.split_once('/').ok_or_else(shape)?;
         let count: u32 = count.trim().parse().map_err(|_| shape())?;
-        let per = spans::parse(per.trim()).map_err(|error| error.to_string())?;
+        let per = spans::parse_typed(per.trim()).map_err(|error| error.to_string())?;
         match (count, per) {
             (0, _) | (_, Duration::ZERO) => Err("must be more than nothing".to_owned()),
             _ => Ok(Self { count, per }),

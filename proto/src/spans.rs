@@ -34,7 +34,32 @@ pub enum SpanError {
     TooLong(String),
 }
 
-/// Reads a number, which may have a fraction, and its unit.
+/// Reads what users type, in any flag or file: Mesos's `90secs`, and Go's `1m30s` and `0`.
+///
+/// # Errors
+/// That of the first part that is no span.
+pub fn parse_typed(text: &str) -> Result<Duration, SpanError> {
+    let is_letter = |character: char| character.is_ascii_alphabetic();
+    let (mut total, mut rest) = (Duration::ZERO, text.trim());
+    if rest == "0" {
+        return Ok(total);
+    }
+    loop {
+        let unit = rest.find(is_letter).unwrap_or(rest.len());
+        let end = rest[unit..].find(|character| !is_letter(character));
+        let (part, next) = rest.split_at(end.map_or(rest.len(), |length| unit + length));
+        total += parse(part)?;
+        if total.as_nanos() > u64::MAX.into() {
+            return Err(SpanError::TooLong(text.to_owned()));
+        }
+        if next.is_empty() {
+            return Ok(total);
+        }
+        rest = next;
+    }
+}
+
+/// Reads a number, which may have a fraction, and its unit. Labels and requests have this form, which all releases read.
 ///
 /// # Errors
 /// See [`SpanError`].
@@ -137,6 +162,28 @@ mod tests {
     fn units_may_be_written_out_in_any_case() {
         for text in ["1 minute", "60Secs", "1min", "60 SECONDS"] {
             assert_eq!(parse(text), Ok(Duration::from_secs(60)), "{text}");
+        }
+    }
+
+    #[test]
+    fn spans_are_docker_s_or_mesos_s() {
+        for (text, millis) in [
+            ("30s", Some(30_000)),
+            ("1m30s", Some(90_000)),
+            ("500ms", Some(500)),
+            ("1.5h", Some(5_400_000)),
+            ("30secs", Some(30_000)),
+            (" 1h 30 mins ", Some(5_400_000)),
+            ("0", Some(0)),
+            ("30000w30000w", None),
+            ("1m30", None),
+            ("", None),
+            ("30", None),
+            ("s", None),
+            ("-5s", None),
+        ] {
+            let found = parse_typed(text).ok().map(|span| span.as_millis());
+            assert_eq!(found, millis, "{text:?}");
         }
     }
 }

@@ -59,7 +59,7 @@ pub(super) struct Options {
     #[arg(long)]
     pub(super) foreground: bool,
     /// How long to wait for each step
-    #[arg(long, value_name = "TIME", default_value = "90secs", value_parser = spans::parse)]
+    #[arg(long, value_name = "TIME", default_value = "90secs", value_parser = spans::parse_typed)]
     pub(super) timeout: Duration,
     /// Keep this host's agent out of the networks across hosts. A new cluster then gets no pool for them
     #[arg(long, conflicts_with = "network_pool")]

@@ -27,6 +27,6 @@ pub struct Flags {
 }
 
 fn rotation(text: &str) -> Result<Duration, String> {
-    let span = spans::parse(text).map_err(|error| error.to_string())?;
+    let span = spans::parse_typed(text).map_err(|error| error.to_string())?;
     Some(span).filter(|it| *it >= KEY_ROTATION_MIN).ok_or_else(|| "must be at least 1secs".into())
 }

@@ -30,12 +30,12 @@ pub struct Flags {
 
     /// The least time from SIGTERM to SIGKILL when a container is stopped.
     #[arg(long, env = "MEROS_DOCKER_STOP_TIMEOUT", value_name = "DURATION", default_value = "0ns",
-          value_parser = spans::parse)]
+          value_parser = spans::parse_typed)]
     pub docker_stop_timeout: Duration,
 
     /// How long an ended container is kept, for `docker inspect` and `docker logs`. 0secs removes it at once.
     #[arg(long, env = "MEROS_DOCKER_REMOVE_DELAY", value_name = "DURATION", default_value = "6hrs",
-          value_parser = spans::parse)]
+          value_parser = spans::parse_typed)]
     pub docker_remove_delay: Duration,
 
     /// Kill containers of this agent that it no longer knows. Those of other agents are never touched.
@@ -60,7 +60,7 @@ pub struct Flags {
 
     /// How long a new container waits for a daemon that doesn't answer before its launch fails.
     #[arg(long, env = "MEROS_DOCKER_DAEMON_TIMEOUT", value_name = "DURATION", default_value = "1mins",
-          value_parser = spans::parse)]
+          value_parser = spans::parse_typed)]
     pub docker_daemon_timeout: Duration,
 
     /// The agent's settings for registries, with which it pulls the images of confined tasks for the daemon.

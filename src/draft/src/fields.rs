@@ -2,7 +2,7 @@
 
 use serde_json::{Number, Value};
 
-use crate::units::{cpus, has_unit, mebibytes, span};
+use crate::units::{cpus, duration, has_unit, mebibytes};
 
 /// Their keys are the user's, and their values text.
 const MAPS: [&str; 4] = ["env", "environment", "labels", "options"];
@@ -59,7 +59,7 @@ fn number(parent: &str, key: &str, text: &str) -> Option<Result<f64, String>> {
         (_, "mem" | "disk" | "shmSize") | ("persistent", "size" | "maxSize") => mebibytes,
         ("external", "size") => |text| mebibytes(text).map(|size| size / 1_024.0),
         (_, "cpus") => thousandths,
-        _ if key.ends_with("Seconds") => |text| span(text).map(|span| span.as_secs_f64()),
+        _ if key.ends_with("Seconds") => |text| duration(text).map(|span| span.as_secs_f64()),
         _ => return None,
     };
     match has_unit(text) {

@@ -42,31 +42,12 @@ pub fn mebibytes(text: &str) -> Result<f64, String> {
     Ok((number * unit / MIB * 1_000.0).round() / 1_000.0)
 }
 
-/// A span such as `30s`, `1m30s` or `500ms`; Mesos's units are known, too.
-///
-/// # Errors
-/// No such span.
-pub fn span(text: &str) -> Result<Duration, String> {
-    let is_letter = |character: char| character.is_ascii_alphabetic();
-    let (mut total, mut rest) = (Duration::ZERO, text);
-    loop {
-        let unit = rest.find(is_letter).unwrap_or(rest.len());
-        let end = rest[unit..].find(|character| !is_letter(character));
-        let (part, next) = rest.split_at(end.map_or(rest.len(), |length| unit + length));
-        total = total.saturating_add(spans::parse(part).map_err(|error| error.to_string())?);
-        if next.is_empty() {
-            return Ok(total);
-        }
-        rest = next;
-    }
-}
-
-/// The same, or `0` without a unit, as Go reads it.
+/// A span such as `30s`, `1m30s` or `90secs`.
 ///
 /// # Errors
 /// No such span.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    if text == "0" { Ok(Duration::ZERO) } else { span(text) }
+    spans::parse_typed(text).map_err(|error| error.to_string())
 }
 
 /// A share from 0 to 1.
@@ -146,21 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_are_docker_s_or_mesos_s() {
-        for (text, millis) in [
-            ("30s", Some(30_000)),
-            ("1m30s", Some(90_000)),
-            ("500ms", Some(500)),
-            ("1.5h", Some(5_400_000)),
-            ("30secs", Some(30_000)),
-            ("", None),
-            ("30", None),
-            ("s", None),
-            ("-5s", None),
-        ] {
-            let found = span(text).ok().map(|span| span.as_millis());
-            assert_eq!(found, millis, "{text:?}");
-        }
+    fn a_part_of_a_second_counts_as_one() {
         assert_eq!(seconds(Duration::from_millis(1_500)), 2);
     }
 }

@@ -36,6 +36,6 @@ impl CniFlags {
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {
-    let span = spans::parse(text).map_err(|error| error.to_string())?;
+    let span = spans::parse_typed(text).map_err(|error| error.to_string())?;
     Some(span).filter(|it| it.as_secs() > 0).ok_or_else(|| "must be at least 1secs".into())
 }

@@ -47,7 +47,7 @@ pub(crate) struct Flags {
     #[arg(long = "require", value_name = "CLAIM=VALUE")]
     required: Vec<String>,
     /// How long a session lasts
-    #[arg(long, value_name = "TIME", default_value = "12h", value_parser = spans::parse)]
+    #[arg(long, value_name = "TIME", default_value = "12h", value_parser = spans::parse_typed)]
     session: Duration,
     #[command(flatten)]
     cluster: Cluster,

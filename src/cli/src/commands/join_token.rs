@@ -17,7 +17,7 @@ pub(crate) struct Flags {
     /// Print only the token for this kind of host
     kind: Option<Kind>,
     /// After this time the tokens stop working [default: 24h]
-    #[arg(long, value_name = "TIME", value_parser = spans::parse)]
+    #[arg(long, value_name = "TIME", value_parser = spans::parse_typed)]
     ttl: Option<Duration>,
     /// Revoke all earlier tokens. Hosts that have joined stay members
     #[arg(long, alias = "rotate")]

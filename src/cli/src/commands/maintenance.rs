@@ -31,10 +31,10 @@ pub(crate) enum Order {
         #[command(flatten)]
         machines: Machines,
         /// Time until it begins
-        #[arg(long = "in", value_name = "TIME", value_parser = span, default_value = "0secs")]
+        #[arg(long = "in", value_name = "TIME", value_parser = spans::parse_typed, default_value = "0secs")]
         begins_in: Duration,
         /// How long it takes [default: unknown]
-        #[arg(long = "for", value_name = "TIME", value_parser = span)]
+        #[arg(long = "for", value_name = "TIME", value_parser = spans::parse_typed)]
         lasts: Option<Duration>,
     },
     /// Remove machines from the schedule
@@ -227,10 +227,6 @@ impl Machine {
 
 fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
-}
-
-fn span(text: &str) -> Result<Duration, String> {
-    spans::parse(text).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

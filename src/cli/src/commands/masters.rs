@@ -36,7 +36,7 @@ pub(crate) enum Order {
         #[arg(long)]
         change: bool,
         /// Print tokens that expire after this time, such as 1h, and name all masters
-        #[arg(long, value_name = "SPAN", value_parser = meros_proto::spans::parse)]
+        #[arg(long, value_name = "SPAN", value_parser = meros_proto::spans::parse_typed)]
         ttl: Option<Duration>,
         #[command(flatten)]
         cluster: Cluster,

@@ -113,7 +113,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
 fn seconds(text: &str) -> Result<u64, String> {
     match text {
         "never" => Ok(0),
-        _ => match spans::parse(text).map_err(|error| error.to_string())?.as_secs() {
+        _ => match spans::parse_typed(text).map_err(|error| error.to_string())?.as_secs() {
             0 => Err("it must be a second or more, or never".to_owned()),
             seconds => Ok(seconds),
         },

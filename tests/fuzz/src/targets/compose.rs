@@ -85,7 +85,6 @@ fn values(text: &str) -> bool {
     assert!(amounts.iter().flatten().all(|it| it.is_finite() && *it >= 0.0), "{amounts:?}");
     let accepted = [
         amounts.iter().any(Result::is_ok),
-        units::span(text).is_ok(),
         units::duration(text).is_ok(),
         units::resources(text).is_ok(),
         mounts::mount(text).is_ok(),

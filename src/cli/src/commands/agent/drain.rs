@@ -30,10 +30,10 @@ pub(crate) struct Flags {
     which: Which,
     /// The time that apps get to move and jobs to finish; then the rest is killed [default: 10m, or
     /// --grace; 0 if no other agent is active]
-    #[arg(long, value_name = "TIME", value_parser = units::span)]
+    #[arg(long, value_name = "TIME", value_parser = units::duration)]
     deadline: Option<Duration>,
     /// The most time that a task gets to end once the drain kills it [default: that of its kill policy]
-    #[arg(long, value_name = "TIME", value_parser = span)]
+    #[arg(long, value_name = "TIME", value_parser = spans::parse_typed)]
     grace: Option<Duration>,
     /// Mark the agent as gone once it is drained: it can't return under its id
     #[arg(long)]
@@ -273,8 +273,4 @@ impl Waits {
         self.lines = lines;
         news
     }
-}
-
-fn span(text: &str) -> Result<Duration, String> {
-    spans::parse(text).map_err(|error| error.to_string())
 }

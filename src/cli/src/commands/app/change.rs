@@ -29,10 +29,10 @@ pub(crate) struct Change {
     #[arg(skip)]
     is_quiet: bool,
     /// Fail if the app isn't as requested after this time, such as 5m. The deployment continues
-    #[arg(long, value_name = "TIME", value_parser = spans::parse)]
+    #[arg(long, value_name = "TIME", value_parser = spans::parse_typed)]
     timeout: Option<Duration>,
     /// How long all tasks must stay up before the change counts as done
-    #[arg(long, value_name = "TIME", value_parser = spans::parse, default_value = "2s")]
+    #[arg(long, value_name = "TIME", value_parser = spans::parse_typed, default_value = "2s")]
     monitor: Duration,
     #[command(flatten)]
     pub(crate) confirmation: Confirmation,

@@ -42,7 +42,7 @@ pub(crate) enum Order {
         #[arg(value_parser = LEVELS)]
         level: Option<String>,
         /// How long the level holds
-        #[arg(long = "for", value_name = "TIME", value_parser = units::span, default_value = "10m", requires = "level")]
+        #[arg(long = "for", value_name = "TIME", value_parser = units::duration, default_value = "10m", requires = "level")]
         lasts: Duration,
     },
     /// Print the answer of a server to any request that only reads

@@ -112,7 +112,7 @@ struct Settings {
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
     /// Kill a task after this time, such as 10m
-    #[arg(long, value_parser = units::span)]
+    #[arg(long, value_parser = units::duration)]
     time_limit: Option<Duration>,
     /// Priority class, as `meros priority list` lists them
     #[arg(long, value_name = "NAME", value_parser = crate::commands::priorities::name)]

@@ -99,7 +99,9 @@ fn tail(text: &str) -> Result<Tail, String> {
 fn time(text: &str) -> Result<Timestamp, String> {
     let seconds =
         text.parse().ok().filter(|seconds| (SECONDS_MIN..SECONDS_MIN * 10.0).contains(seconds));
-    let ago = || units::span(text).ok().map(|span| Clock::start().now().wall - span);
+    // For Docker, 0 means 1970 and not now.
+    let span = units::duration(text).ok().filter(|_| text.trim() != "0");
+    let ago = || span.map(|span| Clock::start().now().wall - span);
     seconds.map(Timestamp::from_secs_f64).or_else(|| Timestamp::parse(text)).or_else(ago).ok_or_else(|| {
         "write a span such as 10m, a time with its zone such as 2030-01-31T09:00:00Z, or seconds since 1970"
             .to_owned()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use meros_draft::Draft;
 use meros_draft::health::Timing;
 use meros_draft::json::{items, text};
-use meros_draft::units::{duration, seconds, span};
+use meros_draft::units::{duration, seconds};
 use meros_proto::labels::IMAGE_HEALTHCHECK;
 use serde_json::{Value, json};
 
@@ -26,10 +26,10 @@ pub(super) struct HealthFlags {
     #[arg(long, help_heading = "Health check", value_name = "[PORT]/PATH")]
     health_http: Option<String>,
     /// Time between two checks
-    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = span)]
+    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = duration)]
     health_interval: Option<Duration>,
     /// Time after which a check without an answer has failed
-    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = span)]
+    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = duration)]
     health_timeout: Option<Duration>,
     /// Replace an instance after so many failures in a row; 0: never
     #[arg(long, help_heading = "Health check", value_name = "N")]
@@ -38,7 +38,7 @@ pub(super) struct HealthFlags {
     #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = duration)]
     health_start_period: Option<Duration>,
     /// Time from the start to the first check; with the image's check, between checks in the start period
-    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = span)]
+    #[arg(long, help_heading = "Health check", value_name = "TIME", value_parser = duration)]
     health_start_interval: Option<Duration>,
     /// Have no health check, also not the image's
     #[arg(long, help_heading = "Health check")]
