@@ -10,13 +10,13 @@ use meros_master_core::PatternLimits;
 use meros_master_core::allocator::Sorter;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_plugin_api::secret_resolver::SecretResolver;
-use meros_proto::json;
 use meros_proto::resources::{Name, Quantities, Resources, Role};
 use meros_proto::v1::DomainInfo;
+use meros_proto::{json, sizes};
+use meros_runtime::host_name;
 use meros_runtime::tls::certificate::is_server_name;
 use meros_runtime::tls::supplied::SuppliedCertificate;
 use meros_runtime::tls::token::Invitation;
-use meros_runtime::{bytes, host_name};
 
 use crate::flags::{Flags, Tls};
 use crate::limits::{Percent, RateLimit};
@@ -282,7 +282,7 @@ fn texts(flags: &Flags) -> BTreeMap<String, String> {
         ),
         ("require_agent_domain", Some(flags.require_agent_domain.to_string())),
         ("root_submissions", Some(flags.root_submissions.to_string())),
-        ("offer_constraints_re2_max_mem", Some(bytes::text(flags.offer_constraints_re2_max_mem))),
+        ("offer_constraints_re2_max_mem", Some(sizes::text(flags.offer_constraints_re2_max_mem))),
         (
             "offer_constraints_re2_max_program_size",
             Some(flags.offer_constraints_re2_max_program_size.to_string()),

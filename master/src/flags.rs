@@ -13,8 +13,7 @@ use meros_master_core::registry::VERSION;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_proto::required::Required;
 use meros_proto::v1::DomainInfo;
-use meros_proto::{json, spans};
-use meros_runtime::bytes;
+use meros_proto::{json, sizes, spans};
 use meros_runtime::tls::certificate::parse_server_name;
 use meros_runtime::tls::token::Invitation;
 
@@ -263,7 +262,7 @@ pub struct Flags {
     /// Maximum cache size for matching one pattern of a framework's offer constraints, such as
     /// `4KB`.
     #[arg(long, env = "MEROS_OFFER_CONSTRAINTS_RE2_MAX_MEM", value_name = "BYTES",
-          default_value = "4KB", value_parser = bytes::parse)]
+          default_value = "4KB", value_parser = sizes::parse)]
     pub offer_constraints_re2_max_mem: u64,
 
     /// Maximum number of instructions in one pattern of a framework's offer constraints.

@@ -14,6 +14,7 @@
 
 pub mod ids;
 pub mod signals;
+pub mod sizes;
 pub mod spans;
 pub mod spelling;
 pub mod time;

@@ -22,7 +22,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-usage-link", &[]),
     ("meros-gateway-link", &["meros-usage-link"]),
     ("meros-proxy", &["meros-gateway-link", "meros-usage-link"]),
-    ("meros-gateway", &["meros-gateway-link", "meros-integrity", "meros-proxy", "meros-runtime"]),
+    (
+        "meros-gateway",
+        &["meros-gateway-link", "meros-integrity", "meros-proto", "meros-proxy", "meros-runtime"],
+    ),
     ("meros-secrets", &["meros-proto"]),
     ("meros-restic", &["meros-objects", "meros-proto"]),
     ("meros-vault", &["meros-plugin-api", "meros-runtime"]),

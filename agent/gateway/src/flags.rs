@@ -221,7 +221,7 @@ fn master(text: &str) -> Result<String, ConfigError> {
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    match text.trim().parse().or_else(|_| meros_runtime::bytes::parse(text))? {
+    match meros_proto::sizes::parse(text)? {
         0 => Err("it must be more than 0".to_owned()),
         bytes => Ok(bytes),
     }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use meros_runtime::bytes;
+use meros_proto::sizes;
 use tokio_util::sync::CancellationToken;
 
 /// Pulls leave this much of the disk to the agent's log and to tasks.
@@ -29,7 +29,7 @@ impl Budget {
         let reason = if self.cancelled.is_cancelled() {
             "the pull was cancelled".to_owned()
         } else if used > self.bytes_max {
-            format!("the image has more than {} (--image-size-limit)", bytes::text(self.bytes_max))
+            format!("the image has more than {} (--image-size-limit)", sizes::text(self.bytes_max))
         } else if before == 0 || before / DISK_CHECK_BYTES != used / DISK_CHECK_BYTES {
             return self.check_disk(bytes);
         } else {

@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use meros_proto::spans;
-use meros_runtime::bytes;
+use meros_proto::{sizes, spans};
 
 use crate::flag_value::{ConfigError, span};
 
@@ -19,7 +18,7 @@ pub struct Flags {
 
     /// How much of what was fetched with `cache` is kept for the next who wants it, as `2GB`.
     #[arg(long, env = "MEROS_FETCHER_CACHE_SIZE", value_name = "BYTES", default_value = "2GB",
-          value_parser = bytes::parse)]
+          value_parser = sizes::parse)]
     pub fetcher_cache_size: u64,
 
     /// Where the cache of what was fetched is, in a directory for each agent [default: in the work
@@ -103,7 +102,7 @@ impl Settings {
         };
         [
             ("fetcher_cache_dir", path(&self.cache_dir)),
-            ("fetcher_cache_size", bytes::text(self.cache_bytes)),
+            ("fetcher_cache_size", sizes::text(self.cache_bytes)),
             ("fetcher_stall_timeout", spans::text(self.stall_timeout)),
             ("frameworks_home", path(&self.frameworks_home)),
         ]

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meros_agent_core::view::View;
-use meros_runtime::{bytes, task_output};
+use meros_proto::sizes;
+use meros_runtime::task_output;
 use rustix::fs::{FallocateFlags, fallocate};
 use tracing::debug;
 
@@ -29,7 +30,7 @@ const PAUSE_AFTER_ROTATION: Duration = Duration::from_secs(1);
 #[command(next_help_heading = "Output of tasks")]
 pub struct Flags {
     /// Rotate a task's stdout or stderr that is larger, as 10MB. Checked at each --container-disk-watch-interval.
-    #[arg(long, env = "MEROS_CONTAINER_LOG_MAX_SIZE", value_name = "BYTES", value_parser = bytes::parse)]
+    #[arg(long, env = "MEROS_CONTAINER_LOG_MAX_SIZE", value_name = "BYTES", value_parser = sizes::parse)]
     pub container_log_max_size: Option<u64>,
 
     /// How many rotated files are kept: stdout.1 is the newest.

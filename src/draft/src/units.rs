@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_proto::spans;
+use meros_proto::{sizes, spans};
 
 const MIB: f64 = (1_u64 << 20) as f64;
 
@@ -22,24 +22,13 @@ pub fn cpus(text: &str) -> Result<f64, String> {
 /// # Errors
 /// No such amount. A small number without a unit was meant as megabytes, and isn't guessed at.
 pub fn mebibytes(text: &str) -> Result<f64, String> {
-    let lower = text.trim().to_ascii_lowercase();
-    let digits = lower.trim_end_matches(|character: char| character.is_ascii_alphabetic());
-    let unit = match &lower[digits.len()..] {
-        "" | "b" => 1.0,
-        "k" | "kb" | "ki" | "kib" => 1024.0,
-        "m" | "mb" | "mi" | "mib" => MIB,
-        "g" | "gb" | "gi" | "gib" => MIB * 1024.0,
-        "t" | "tb" | "ti" | "tib" => MIB * MIB,
-        other => return Err(format!("unknown unit {other:?}: use k, m or g, as in 512m")),
-    };
-    let number: f64 = digits.trim().parse().map_err(|_| "expecting an amount such as 512m")?;
-    if !number.is_finite() || number < 0.0 {
-        return Err("expecting an amount such as 512m".to_owned());
-    }
-    if unit == 1.0 && number > 0.0 && number < MIB {
+    let bytes = sizes::parse(text)? as f64;
+    let digits = text.trim().trim_end_matches(['b', 'B']);
+    let is_in_bytes = !digits.ends_with(|last: char| last.is_ascii_alphabetic());
+    if is_in_bytes && bytes > 0.0 && bytes < MIB {
         return Err(format!("{text} would be bytes: add a unit, as in {digits}m"));
     }
-    Ok((number * unit / MIB * 1_000.0).round() / 1_000.0)
+    Ok((bytes / MIB * 1_000.0).round() / 1_000.0)
 }
 
 /// A span such as `30s`, `1m30s` or `90secs`.
