@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use meros_access::Guard;
 use meros_master_core::Task;
-use meros_master_usage::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
+use meros_master_usage_core::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
 use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
 use meros_runtime::sync::lock;
@@ -68,7 +68,7 @@ impl Usage {
     pub(crate) fn report_traffic(&self, gateway: u64, traffic: Vec<Traffic>) {
         let parse = |it: Traffic| {
             let latencies = Latencies::new(&it.latencies);
-            Some(meros_master_usage::Traffic {
+            Some(meros_master_usage_core::Traffic {
                 app: app_from(it.key?),
                 requests: Requests { arrivals: it.requests, errors: it.errors, latencies },
                 in_flight: it.in_flight,

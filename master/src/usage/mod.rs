@@ -1,4 +1,4 @@
-//! What tasks use and how many requests they get: the I/O around [`meros_master_usage`].
+//! What tasks use and how many requests they get: the I/O around [`meros_master_usage_core`].
 //!
 //! Start at [`Usage`]. Agents push their samples ([`sampling`]). Once in each interval ([`rounds`]) a
 //! [`survey`] joins them with a snapshot of the core, so the leader needs no index of tasks, and an

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_access::not_authorized;
-use meros_master_usage::{App, Deployment, History, Metric, Range, Series};
+use meros_master_usage_core::{App, Deployment, History, Metric, Range, Series};
 use meros_runtime::clock::Clock;
 use meros_runtime::http::Query;
 use tokio::sync::Semaphore;

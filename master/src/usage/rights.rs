@@ -1,7 +1,7 @@
 //! Who may see what an app uses. Policies go by its namespace, ACLs by its tasks' users.
 
 use meros_access::{Guard, Subject};
-use meros_master_usage::{App, Owner, Series};
+use meros_master_usage_core::{App, Owner, Series};
 use meros_objects::DEFAULT_NAMESPACE;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meros_master_core::{Answer, Input, Snapshot};
-use meros_master_usage::{Deployment, Metric};
+use meros_master_usage_core::{Deployment, Metric};
 use meros_proto::task_state::holds_resources;
 use serde::Serialize;
 use warp::reply::Response;

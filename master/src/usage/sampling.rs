@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
-use meros_master_usage::{AgentReport, Allocation, Sample};
+use meros_master_usage_core::{AgentReport, Allocation, Sample};
 use meros_runtime::server::Connection;
 use meros_runtime::sync::lock;
 use meros_usage_link::sampling_server::{Sampling, SamplingServer};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
-use meros_master_usage::History;
+use meros_master_usage_core::History;
 use meros_runtime::server::Connection;
 use meros_runtime::sync::lock;
 use meros_runtime::tls::Party;

@@ -6,7 +6,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use meros_master_core::{FrameworkSpec, Snapshot, Task};
-use meros_master_usage::{
+use meros_master_usage_core::{
     APPS_MAX, AgentReport, Allocation, App, History, Observation, Owner, Round,
 };
 use meros_proto::ids::AgentId;

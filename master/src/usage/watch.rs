@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use meros_master_core::Snapshot;
-use meros_master_usage::{App, Sample};
+use meros_master_usage_core::{App, Sample};
 use meros_proto::ids::TaskId;
 use meros_runtime::sync::lock;
 use meros_usage_link::usage_server::{self, UsageServer};

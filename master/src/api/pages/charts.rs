@@ -1,7 +1,7 @@
 //! The charts on the pages of apps, agents and the cluster.
 
 use maud::{Markup, html};
-use meros_master_usage::{Deployment, Metric};
+use meros_master_usage_core::{Deployment, Metric};
 use meros_web::chart::{self, Chart, Line, Style, Timeline, Unit};
 use warp::reply::Response;
 

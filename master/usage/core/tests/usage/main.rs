@@ -3,7 +3,7 @@
 mod gateways;
 mod history;
 
-use meros_master_usage::App;
+use meros_master_usage_core::App;
 
 fn app(namespace: &str, framework: &str, name: &str) -> App {
     App { namespace: namespace.into(), framework: framework.into(), name: name.into() }

@@ -1,6 +1,6 @@
 //! Steps, gaps, the bound on apps, and the file.
 
-use meros_master_usage::{
+use meros_master_usage_core::{
     APPS_MAX, Allocation, App, FileError, History, Latencies, Metric, Observation, Owner, Range,
     Requests, Round, Sample,
 };
@@ -117,7 +117,7 @@ fn with_traffic() -> History {
 
 #[test]
 fn a_new_and_a_stored_history_have_rates_quantiles_and_deployments() {
-    let stored = std::fs::read("../../tests/formats/0.3.0/usage-history").expect("it exists");
+    let stored = std::fs::read("../../../tests/formats/0.3.0/usage-history").expect("it exists");
     for bytes in [stored, with_traffic().encode()] {
         let (history, now) = (History::decode(&bytes).expect("it is valid"), START + 180);
         let hour = |metric| last(&history, metric, Range::Hour, 180, 4);

@@ -1,6 +1,6 @@
 //! Rates, waiting requests and canaries.
 
-use meros_master_usage::{Canary, Gateways, Load, Requests, Traffic};
+use meros_master_usage_core::{Canary, Gateways, Load, Requests, Traffic};
 
 use crate::web;
 
