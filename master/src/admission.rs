@@ -19,16 +19,13 @@ use meros_runtime::tls::Party;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::api::{canonical, is_read};
 use crate::api_tokens::TokenCheck;
+use crate::callers::{Admitted, grpc_status};
 use crate::front::{self, session};
 use crate::namespaces::{Counted, OpenRequests, Place};
-use crate::server::{ENDPOINTS, STATE_STORE, is_grpc};
+use crate::paths::{ENDPOINTS, STATE_STORE, canonical, is_grpc};
+use crate::request::is_read;
 use crate::sso;
-
-/// Who calls, in the extensions of each request. Only gRPC services get refusals: see [`grpc_caller`].
-#[derive(Clone)]
-pub(crate) struct Admitted(pub(crate) Result<Caller, Refusal>);
 
 #[derive(Clone)]
 pub(crate) struct Admission {
@@ -175,21 +172,6 @@ fn may_change<T>(request: &Request<T>) -> bool {
 
 fn is_input<T>(request: &Request<T>) -> bool {
     request.headers().get(http::header::CONTENT_TYPE).is_some_and(|it| it == "application/recordio")
-}
-
-/// The caller of a gRPC service.
-pub(crate) fn grpc_caller(extensions: &tonic::Extensions) -> Result<&Caller, Status> {
-    let Admitted(admitted) = extensions.get().ok_or_else(|| Status::internal("unknown caller"))?;
-    admitted.as_ref().map_err(grpc_status)
-}
-
-fn grpc_status(refusal: &Refusal) -> Status {
-    match refusal {
-        Refusal::Unauthenticated { challenge, .. } => Status::unauthenticated(challenge),
-        Refusal::NoPrincipal => Status::permission_denied(refusal.to_string()),
-        Refusal::TooManyFailures => Status::unauthenticated(refusal.to_string()),
-        Refusal::CutOff => Status::unavailable(refusal.to_string()),
-    }
 }
 
 fn refuse<T>(request: &Request<T>, refusal: &Refusal) -> Response<Body> {

@@ -10,15 +10,18 @@ use meros_master_core::PatternLimits;
 use meros_master_core::allocator::Sorter;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_plugin_api::secret_resolver::SecretResolver;
+use meros_proto::ids::MasterId;
 use meros_proto::resources::{Name, Quantities, Resources, Role};
+use meros_proto::time::Timestamp;
 use meros_proto::v1::DomainInfo;
 use meros_proto::{json, sizes};
-use meros_runtime::host_name;
 use meros_runtime::tls::certificate::is_server_name;
 use meros_runtime::tls::supplied::SuppliedCertificate;
 use meros_runtime::tls::token::Invitation;
+use meros_runtime::{host_name, logging};
 
 use crate::flags::{Flags, Tls};
+use crate::identity::Identity;
 use crate::limits::{Percent, RateLimit};
 use crate::trust::NAMES_MAX;
 
@@ -139,6 +142,23 @@ pub enum ConfigError {
 }
 
 impl Config {
+    /// `port` is the one listened on.
+    pub(crate) fn identity(&self, id: MasterId, port: u16, started: Timestamp) -> Identity {
+        let of_log = logging::shown().flags.iter();
+        let of_log = of_log.map(|(name, value)| ((*name).to_owned(), value.clone()));
+        Identity {
+            id,
+            address: SocketAddr::new(self.advertised_ip, self.advertised_port.unwrap_or(port)),
+            hostname: self.hostname.clone(),
+            for_clients: self.for_clients(port),
+            cluster: self.cluster.clone(),
+            domain: self.domain.clone(),
+            flags: self.flags.clone().into_iter().chain(of_log).collect(),
+            started,
+            work_dir: self.work_dir.clone(),
+        }
+    }
+
     /// Returns `host:port` for frameworks, tools and browsers, with an IPv6 address in brackets.
     /// `port` is the one listened on.
     pub fn for_clients(&self, port: u16) -> String {

@@ -9,9 +9,6 @@ use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_proto::v1::master_info::capability::Type as Capability;
 use meros_proto::versions::MESOS_VERSION;
-use meros_runtime::logging;
-
-use crate::config::Config;
 
 const CAPABILITIES: [Capability; 2] = [Capability::AgentDraining, Capability::QuotaV2];
 
@@ -33,23 +30,6 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// `port` is the one listened on.
-    pub(crate) fn new(id: MasterId, config: &Config, port: u16, started: Timestamp) -> Self {
-        let of_log = logging::shown().flags.iter();
-        let of_log = of_log.map(|(name, value)| ((*name).to_owned(), value.clone()));
-        Self {
-            id,
-            address: SocketAddr::new(config.advertised_ip, config.advertised_port.unwrap_or(port)),
-            hostname: config.hostname.clone(),
-            for_clients: config.for_clients(port),
-            cluster: config.cluster.clone(),
-            domain: config.domain.clone(),
-            flags: config.flags.clone().into_iter().chain(of_log).collect(),
-            started,
-            work_dir: config.work_dir.clone(),
-        }
-    }
-
     /// `master@ip:port`, which older tools parse.
     pub(crate) fn pid(&self) -> String {
         format!("master@{}", self.address)

@@ -30,7 +30,6 @@ use crate::config::Config;
 use crate::connections::Connections;
 use crate::front::Directory;
 use crate::gateway::{self, Gateways};
-use crate::identity::Identity;
 use crate::limits::RateLimit;
 use crate::log::raft::{LeaderLog, Node, RaftStatus, Registry};
 use crate::metrics::Counters;
@@ -84,7 +83,7 @@ impl Leadership {
         let registry_version = membership.borrow_and_update().registry_version;
         let now = Clock::start().now();
         let id = MasterId::parse(&uuid::Uuid::new_v4().to_string()).expect("a UUID is a valid id");
-        let identity = Arc::new(Identity::new(id.clone(), config, port, now.wall));
+        let identity = Arc::new(config.identity(id.clone(), port, now.wall));
         let counters = Arc::new(Counters::new());
         let connections = Arc::new(Connections::new(Arc::clone(&counters)));
         let (seed, _) = uuid::Uuid::new_v4().as_u64_pair();

@@ -48,7 +48,17 @@ mod store;
 mod usage;
 mod volumes;
 
+mod callers;
+mod controllers;
+mod convert;
+mod low_priority;
 mod metrics;
+mod object_routes;
+mod paths;
+mod request;
+mod respond;
+mod standalone_log;
+mod viewer;
 
 pub mod services;
 pub mod translate;
@@ -57,7 +67,8 @@ pub use api::has_endpoint;
 pub use config::{Config, ConfigError};
 pub use flags::{Flags, Tls};
 pub use limits::{Percent, RateLimit};
-pub use log::{LogError, StandaloneLog, StorageError};
+pub use log::{LogError, StorageError};
 pub use meros_runtime::server::Bound;
 pub use run::{RunError, run};
+pub use standalone_log::StandaloneLog;
 pub use store::StoreError;

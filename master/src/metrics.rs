@@ -4,6 +4,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use meros_plugin_api::authz::{Action, Object};
+
+/// The permission that reading metrics requires.
+pub(crate) const METRICS: (Action, Object<'static>) =
+    (Action::GetEndpoint, Object::Path("/metrics/snapshot"));
+
 /// Declares counters: `Name = "key of /metrics/snapshot"`.
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident = $key:literal,)*) => {

@@ -8,8 +8,8 @@ use warp::Filter;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
-use crate::api::request::{self, Request};
-use crate::api::{is_read, json, respond};
+use crate::request::{self, Request, is_read};
+use crate::respond::{self, json};
 
 pub(crate) const PATH: &str = "/plugins";
 

@@ -35,12 +35,11 @@ use tracing::{error, info, warn};
 use crate::admission::Admission;
 use crate::api_tokens::TokenCheck;
 use crate::config::Config;
-use crate::identity::Identity;
 use crate::leadership::{EndReason, Leadership};
 use crate::log::LogError;
 use crate::log::raft::{self, MasterAddress, MemberInfo, Node, RaftService, RaftStatus, Registry};
+use crate::object_routes::ObjectRoutes;
 use crate::objects::Objects;
-use crate::objects::routes::ObjectRoutes;
 use crate::secrets::{self, PeerService, Secrets};
 use crate::server::{AgentHandler, Handlers, SharedHandlers};
 use crate::services::{self, Hub};
@@ -251,7 +250,7 @@ async fn run_role(
     let guard = Guard::open(&plugins, &config.guard, member)?;
     let now = Clock::start().now();
     let id = MasterId::parse(&node.id().to_string()).expect("a number is a valid id");
-    let identity = Arc::new(Identity::new(id, &config, bound.address.port(), now.wall));
+    let identity = Arc::new(config.identity(id, bound.address.port(), now.wall));
     let (leader, leader_address) = watch::channel(None);
     let agents = AgentHandler::Redirect(leader_address.clone());
     let standby = Standby {

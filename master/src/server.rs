@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::TryFutureExt;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use http::header::{AUTHORIZATION, HeaderValue};
 use http::{Method, Request};
 use http_body_util::{BodyExt, Either};
 use hyper::body::Incoming;
-use meros_proto::versions::{LEADER_HEADER, LOST_HEADER, MASTERS_HEADER};
+use meros_proto::versions::{LOST_HEADER, MASTERS_HEADER};
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Connection, Listener};
 use meros_runtime::tls::Party;
@@ -28,22 +28,19 @@ use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
 use crate::admission::Admission;
-use crate::api::canonical;
 use crate::front::session;
-use crate::log::raft::{MasterAddress, Node, Registry};
+use crate::log::raft::{LeaderAddress, MasterAddress, Node, Registry, redirect_to_leader};
+use crate::paths::{ENDPOINTS, STATE_STORE, canonical, is_grpc};
 use crate::sso::{self, SignOn};
-use crate::standby::LeaderAddress;
 use crate::trust::Revocations;
 use crate::usage::SAMPLING;
-use crate::{objects, plugins, succession};
+use crate::{object_routes, plugins, succession};
 
 /// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,
 /// whose leader may be another master than the registry's.
 const LEADER_INDEPENDENT: [&str; 4] =
     ["/meros.raft.v1.", "/meros.trust.v1.", ENDPOINTS, STATE_STORE];
 
-pub(crate) const ENDPOINTS: &str = "/meros.services.v1.";
-pub(crate) const STATE_STORE: &str = "/meros.state.v1.";
 /// The gRPC service for agents.
 const AGENTS: &str = "/meros.agent.v1.";
 const NETWORKS: &str = "/meros.networks.v1.";
@@ -126,7 +123,7 @@ pub(crate) async fn serve(
                         wait_for_leader(&mut handlers, None, SCHEDULER_WAIT_MAX).await;
                     }
                     let http = match request.uri().path() {
-                        path if path.starts_with(objects::routes::PREFIX) => always.objects,
+                        path if path.starts_with(object_routes::PREFIX) => always.objects,
                         plugins::PATH => always.plugins,
                         _ => handlers.borrow().http.clone(),
                     };
@@ -235,16 +232,6 @@ fn is_agent_without_certificate(request: &Request<Incoming>) -> bool {
         && !connection.and_then(|it| it.party).is_some_and(Party::may_act_as_agent)
 }
 
-/// The error that redirects an agent or framework to the leader.
-pub(crate) fn redirect_to_leader(leader: Option<&str>) -> Status {
-    let Some(leader) = leader else { return Status::unavailable("no master leads at the moment") };
-    let mut status = Status::unavailable(format!("the master at {leader} leads"));
-    if let Ok(leader) = leader.parse() {
-        status.metadata_mut().insert(LEADER_HEADER, leader);
-    }
-    status
-}
-
 /// SUBSCRIBE is the only call without a stream ID.
 fn is_subscribe<T>(request: &Request<T>) -> bool {
     request.method() == Method::POST
@@ -258,9 +245,4 @@ fn is_sign_in<T>(request: &Request<T>) -> bool {
 
 fn is_succession<T>(request: &Request<T>) -> bool {
     request.method() == Method::GET && request.uri().path() == meros_proto::succession::PATH
-}
-
-pub(crate) fn is_grpc<T>(request: &Request<T>) -> bool {
-    let content_type = request.headers().get(CONTENT_TYPE);
-    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }

@@ -13,20 +13,19 @@ use meros_access::{Guard, Subject, not_authorized};
 use meros_objects::Policy;
 use meros_plugin_api::authz::{Action, Object};
 use meros_runtime::client::role::RoleClient;
-use tokio::sync::watch;
 use warp::Filter;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
 use crate::api::legacy::{self, metrics, version};
-use crate::api::request::{self, Request};
-use crate::api::{METRICS, canonical, files, is_read, json, logging, respond};
+use crate::api::{files, logging};
 use crate::front::{self, Target};
 use crate::identity::Identity;
-use crate::log::raft::MasterAddress;
-
-/// The address of the leader once it serves requests. `None`: there is none.
-pub(crate) type LeaderAddress = watch::Receiver<Option<MasterAddress>>;
+use crate::log::raft::LeaderAddress;
+use crate::metrics::METRICS;
+use crate::paths::canonical;
+use crate::request::{self, Request, is_read};
+use crate::respond::{self, json};
 
 #[derive(Clone)]
 pub(crate) struct Standby {

@@ -7,8 +7,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use warp::reply::Response;
 
-use crate::api::respond;
 use crate::log::raft::RaftStatus;
+use crate::respond;
 
 /// Answers when a leader of a later term than the query's is known, or the wait is over.
 pub(crate) async fn answer(

@@ -9,14 +9,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use meros_master_core::{Change, Snapshot, WatcherRef};
-use meros_proto::recordio;
-use meros_proto::wire::{self, Encoding};
+use meros_proto::wire::Encoding;
 use meros_runtime::sync::lock;
 use tokio::sync::{broadcast, oneshot};
 use tokio_util::sync::CancellationToken;
-
-use crate::api::legacy::Viewer;
-use crate::api::operator_events;
 
 /// How many changes a watcher may be behind.
 const LAG_MAX: usize = 1 << 15;
@@ -61,19 +57,13 @@ impl ChangeEvent {
         Self { change, json: OnceLock::new(), protobuf: OnceLock::new() }
     }
 
-    /// The event as a RecordIO record, unfiltered.
-    pub(crate) fn record(&self, encoding: Encoding) -> Bytes {
+    /// The event as a RecordIO record, unfiltered. Only the first caller has to `encode` it.
+    pub(crate) fn record(&self, encoding: Encoding, encode: impl FnOnce() -> Bytes) -> Bytes {
         let made = match encoding {
             Encoding::Json => &self.json,
             Encoding::Protobuf => &self.protobuf,
         };
-        made.get_or_init(|| self.record_for(&Viewer::ANY, encoding)).clone()
-    }
-
-    /// The event as this viewer may see it.
-    pub(crate) fn record_for(&self, viewer: &Viewer<'_>, encoding: Encoding) -> Bytes {
-        let event = operator_events::event(&self.change, viewer);
-        recordio::encode_record(&wire::encode(encoding, &event))
+        made.get_or_init(encode).clone()
     }
 }
 
@@ -149,26 +139,6 @@ impl Watchers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use meros_proto::ids::AgentId;
-    use meros_proto::v1::master::{Event, event};
-
-    fn removed(agent: &str) -> Change {
-        Change::AgentRemoved(AgentId::parse(agent).expect("a valid id"))
-    }
-
-    #[test]
-    fn a_change_is_encoded_once_per_encoding() {
-        let event = ChangeEvent::new(removed("a"));
-        for encoding in [Encoding::Json, Encoding::Protobuf] {
-            let (first, second) = (event.record(encoding), event.record(encoding));
-            assert_eq!(first.as_ptr(), second.as_ptr());
-            let mut records = recordio::Decoder::new(1 << 10);
-            records.push(&first);
-            let record = records.next().expect("it is RecordIO").expect("it is whole");
-            let event: Event = wire::decode(encoding, &record).expect("it is an event");
-            assert_eq!(event.r#type(), event::Type::AgentRemoved);
-        }
-    }
 
     #[test]
     fn one_watcher_too_many_disconnects_the_oldest() {

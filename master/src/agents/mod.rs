@@ -5,7 +5,6 @@
 //! the stream with a warning in the log; the agent reconnects and reports its whole state again.
 
 pub(crate) mod incoming;
-pub(crate) mod known;
 pub(crate) mod outgoing;
 
 use std::future::ready;
@@ -237,7 +236,7 @@ impl Session {
             }
             Some(_) => return Err(SessionError::NoHello),
         };
-        if !crate::api::authorize::admits_agent(&self.api.guard, &self.connection) {
+        if !crate::callers::admits_agent(&self.api.guard, &self.connection) {
             return Err(SessionError::NotAuthorized);
         }
         if features.iter().any(|it| it == versions::ROUTED_TASKS) {

@@ -12,7 +12,7 @@ use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::tls::token::Digest;
 
-use crate::api::convert::kept;
+use crate::convert::kept;
 use crate::log::raft::Membership;
 use crate::secrets::LinkGrants;
 

@@ -12,9 +12,9 @@ use meros_proto::v1;
 use meros_proto::v1::master::call::DrainAgent;
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, respond, scheduler};
+use crate::api::{Api, scheduler};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 /// Parses a DRAIN_AGENT.
 ///

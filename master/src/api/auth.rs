@@ -7,9 +7,9 @@ use meros_proto::spelling::suggestion;
 use serde_json::{Value, json};
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, is_read, json};
+use crate::api::Api;
+use crate::request::{Request, is_read};
+use crate::respond::{Rejection, json};
 
 pub(super) fn answer(api: &Api, path: &str, request: &Request) -> Result<Response, Rejection> {
     if !is_read(&request.method) {

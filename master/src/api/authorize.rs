@@ -1,20 +1,10 @@
-//! Authorizes agents, and operations on resources.
+//! Authorizes operations on resources.
 
 use meros_access::{Guard, not_authorized};
 use meros_master_core::Operation;
-use meros_plugin_api::authz::{Action, CERTIFICATE_CLAIM, Object};
+use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::resources::Resource;
-use meros_runtime::server::Connection;
-
-/// Whether the peer of `connection` may act as an agent.
-pub(crate) fn admits_agent(guard: &Guard, connection: &Connection) -> bool {
-    let mut caller = Caller::anonymous(Some(connection.peer));
-    if connection.party.is_some_and(|party| party.may_act_as_agent()) {
-        caller.claims.insert(CERTIFICATE_CLAIM.to_owned(), "agent".to_owned());
-    }
-    guard.permits(&caller, Action::RegisterAgent, Object::Any)
-}
 
 /// Returns why `caller` may not change resources as `operation` says, or `None` if it may.
 pub(crate) fn refusal(guard: &Guard, caller: &Caller, operation: &Operation) -> Option<String> {

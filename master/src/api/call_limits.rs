@@ -4,7 +4,7 @@ use http::StatusCode;
 use meros_proto::v1::maintenance::Schedule;
 use meros_proto::v1::{master, scheduler};
 
-use crate::api::respond::Rejection;
+use crate::respond::Rejection;
 
 /// The roles that one call names. `a/b` counts as two, because `a` is a role as well.
 const ROLES_MAX: usize = 8_000;

@@ -9,7 +9,6 @@ use meros_runtime::client::role::RoleClient;
 use meros_runtime::inbox::{Inbox, Refused};
 use tokio_util::task::TaskTracker;
 
-use crate::api::respond::Rejection;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::Views;
 use crate::backup::scheduled::Turns;
@@ -21,6 +20,7 @@ use crate::log::raft::{Node, Registry};
 use crate::metrics::{Counter, Counters};
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
+use crate::respond::Rejection;
 use crate::secrets::Secrets;
 use crate::services::{Hub, Reports};
 use crate::store::StoreHandle;
@@ -146,7 +146,7 @@ pub(crate) mod tests {
     pub(crate) async fn api(runner: &Runner<Input>) -> Api {
         let config = Config::try_from(Flags::default()).expect("the defaults are valid");
         let id = MasterId::parse("master").expect("a valid id");
-        let identity = Arc::new(Identity::new(id, &config, 5050, Timestamp::default()));
+        let identity = Arc::new(config.identity(id, 5050, Timestamp::default()));
         let counters = Arc::new(Counters::new());
         let connections = Arc::new(Connections::new(Arc::clone(&counters)));
         let guard = Guard::default();

@@ -14,10 +14,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use warp::reply::Response;
 
-use crate::api::legacy::Viewer;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, agent_lifecycle, is_read, json, respond, scheduler, views};
+use crate::api::{Api, agent_lifecycle, scheduler};
+use crate::low_priority::run_at_low_priority;
+use crate::request::{Request, is_read};
+use crate::respond::{self, Rejection, json};
+use crate::viewer::Viewer;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -62,7 +63,7 @@ pub(crate) async fn list(api: &Api, request: Request) -> Result<Response, Reject
     };
     let (caller, guard) = (request.caller.clone(), api.guard.clone());
     let only = request.query.filled("agent_id").map(str::to_owned);
-    let rendered = views::run_at_low_priority(move || {
+    let rendered = run_at_low_priority(move || {
         let viewer = Viewer::new(&caller, &guard);
         let agents = snapshot.agents.iter();
         let agents = agents.filter(|it| only.as_ref().is_none_or(|only| it.id.as_str() == only));

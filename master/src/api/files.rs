@@ -14,8 +14,8 @@ use serde_json::Value;
 use warp::Reply;
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::{is_read, json, respond};
+use crate::request::{Request, is_read};
+use crate::respond::{self, json};
 
 /// The log's virtual path.
 const LOG: &str = "/master/log";

@@ -9,9 +9,9 @@ use meros_master_routing::view::View;
 use tokio::sync::Semaphore;
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, is_read, json};
+use crate::api::Api;
+use crate::request::{Request, is_read};
+use crate::respond::{Rejection, json};
 
 /// How long a request waits for a new leader to read everything.
 const WAIT_MAX: Duration = Duration::from_secs(2);

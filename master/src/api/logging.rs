@@ -10,8 +10,9 @@ use meros_proto::v1::master::call::SetLoggingLevel;
 use meros_runtime::logging;
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::{Api, respond};
+use crate::api::Api;
+use crate::request::Request;
+use crate::respond;
 
 pub(crate) fn set(api: &Api, caller: &Caller, set: &SetLoggingLevel) -> Response {
     let nanos = set.duration.as_ref().and_then(|duration| duration.nanoseconds);

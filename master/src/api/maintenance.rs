@@ -20,20 +20,20 @@ use meros_proto::wire::Encoding;
 use meros_runtime::http::{CallError, MemoryPermit, check_list, decode_call};
 use warp::reply::Response;
 
-use crate::api::convert::time_info;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, respond, routes, scheduler};
+use crate::api::{Api, scheduler};
+use crate::convert::{time_info, unavailability};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 pub(crate) async fn answer(api: &Arc<Api>, mut request: Request, path: &str) -> Response {
     let answered = match (path, &request.method) {
         ("/maintenance/schedule", &(Method::GET | Method::HEAD)) => {
             let view = view(api, &request.caller, Action::GetMaintenanceSchedule).await;
-            view.map(|view| routes::json(&request, text(&schedule(&view))))
+            view.map(|view| respond::json(&request, text(&schedule(&view))))
         }
         ("/maintenance/status", &(Method::GET | Method::HEAD)) => {
             let view = view(api, &request.caller, Action::GetMaintenanceStatus).await;
-            view.map(|view| routes::json(&request, text(&status(&view))))
+            view.map(|view| respond::json(&request, text(&status(&view))))
         }
         ("/maintenance/schedule", &Method::POST) => match read_schedule(&mut request).await {
             Ok((schedule, _room)) => Ok(update(api, &request.caller, schedule).await),
@@ -200,17 +200,6 @@ fn answered(answer: &InverseOfferAnswer) -> InverseOfferStatus {
         status: Some(status.into()),
         framework_id: Some((&answer.framework).into()),
         timestamp: Some(time_info(answer.at)),
-    }
-}
-
-/// A machine's maintenance window as it appears in offers.
-pub(crate) fn unavailability(when: Unavailability) -> v1::Unavailability {
-    let nanoseconds = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
-    v1::Unavailability {
-        start: Some(time_info(when.start)),
-        duration: when
-            .duration
-            .map(|span| v1::DurationInfo { nanoseconds: Some(nanoseconds(span)) }),
     }
 }
 

@@ -19,10 +19,10 @@ use meros_runtime::clock::Clock;
 use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::{self, Rejection};
-use crate::api::{Api, json, scheduler, upgrade};
+use crate::api::{Api, scheduler, upgrade};
 use crate::log::raft::{Members, Membership};
+use crate::request::Request;
+use crate::respond::{self, Rejection, json};
 use crate::{backup, trust};
 
 /// The longest lifetime of an expiring join token.

@@ -6,12 +6,8 @@
 
 mod routes;
 
-pub(crate) mod request;
-pub(crate) mod respond;
-
 mod call_limits;
 pub(crate) mod calls;
-pub(crate) mod convert;
 mod framework_spec;
 mod scheduler;
 mod scheduler_batches;
@@ -56,5 +52,5 @@ mod malformed_calls;
 
 pub(crate) use context::Api;
 pub(crate) use pages::menu;
+pub(crate) use routes::filter;
 pub use routes::has_endpoint;
-pub(crate) use routes::{METRICS, canonical, filter, is_read, json};

@@ -15,9 +15,10 @@ use meros_proto::networks::Member;
 use serde_json::{Value, json};
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, is_read, json, views, why_network};
+use crate::api::{Api, why_network};
+use crate::low_priority::run_at_low_priority;
+use crate::request::{Request, is_read};
+use crate::respond::{Rejection, json};
 
 pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Response, Rejection> {
     if !is_read(&request.method) {
@@ -44,7 +45,7 @@ pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Re
                 on_agents.into_iter().for_each(|it| answer["onAgents"] = it.into());
                 answer.to_string()
             };
-            views::run_at_low_priority(render).await.ok_or_else(|| unavailable("it is stopping"))?
+            run_at_low_priority(render).await.ok_or_else(|| unavailable("it is stopping"))?
         }
     };
     Ok(json(&request, text.into_bytes()))

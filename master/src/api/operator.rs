@@ -19,14 +19,15 @@ use warp::reply::Response;
 
 use crate::api::legacy::View;
 use crate::api::reads::Read;
-use crate::api::request::Request;
-use crate::api::respond::{Rejection, Rendered};
 use crate::api::views::ViewRequest;
 use crate::api::{
     Api, agent_lifecycle, files, logging, maintenance, operator_stream, quota, resource_operations,
-    respond, routes, scheduler, teardown, weights,
+    scheduler, teardown, weights,
 };
 use crate::identity::Identity;
+use crate::metrics::METRICS;
+use crate::request::Request;
+use crate::respond::{self, Rejection, Rendered};
 
 pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
     let (call, accepted, _room) = match receive(&mut request).await {
@@ -83,9 +84,7 @@ async fn dispatch(api: &Arc<Api>, request: Request, call: Call, accepted: Encodi
         Type::GetFlags if !api.guard.permits(&request.caller, Action::ViewFlags, Object::Any) => {
             respond::text(StatusCode::FORBIDDEN, not_authorized("see the flags", Action::ViewFlags))
         }
-        Type::GetMetrics
-            if !api.guard.permits(&request.caller, routes::METRICS.0, routes::METRICS.1) =>
-        {
+        Type::GetMetrics if !api.guard.permits(&request.caller, METRICS.0, METRICS.1) => {
             respond::text(
                 StatusCode::FORBIDDEN,
                 not_authorized("see the metrics", Action::GetEndpoint),

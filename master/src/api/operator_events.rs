@@ -1,13 +1,26 @@
 //! Converts changes of the cluster to events of the operator API.
 
+use bytes::Bytes;
 use meros_master_core::Change;
-use meros_proto::v1;
 use meros_proto::v1::master::event::{self, Type};
 use meros_proto::v1::master::{Event, Response, response};
+use meros_proto::wire::{self, Encoding};
+use meros_proto::{recordio, v1};
 
-use crate::api::convert::task_status;
-use crate::api::legacy::Viewer;
 use crate::api::reads;
+use crate::convert::task_status;
+use crate::viewer::Viewer;
+use crate::watchers::ChangeEvent;
+
+/// The event as a RecordIO record, unfiltered.
+pub(crate) fn record(changed: &ChangeEvent, encoding: Encoding) -> Bytes {
+    changed.record(encoding, || record_for(changed, &Viewer::ANY, encoding))
+}
+
+/// The event as this viewer may see it.
+pub(crate) fn record_for(changed: &ChangeEvent, viewer: &Viewer<'_>, encoding: Encoding) -> Bytes {
+    recordio::encode_record(&wire::encode(encoding, &event(&changed.change, viewer)))
+}
 
 /// The event for `change`, with only what the viewer may see.
 pub(crate) fn event(change: &Change, viewer: &Viewer<'_>) -> Event {
@@ -80,4 +93,29 @@ pub(crate) fn heartbeat() -> Event {
 
 fn of(kind: Type) -> Event {
     Event { r#type: Some(kind.into()), ..Event::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use meros_proto::ids::AgentId;
+
+    use super::*;
+
+    fn removed(agent: &str) -> Change {
+        Change::AgentRemoved(AgentId::parse(agent).expect("a valid id"))
+    }
+
+    #[test]
+    fn a_change_is_encoded_once_per_encoding() {
+        let event = ChangeEvent::new(removed("a"));
+        for encoding in [Encoding::Json, Encoding::Protobuf] {
+            let (first, second) = (record(&event, encoding), record(&event, encoding));
+            assert_eq!(first.as_ptr(), second.as_ptr());
+            let mut records = recordio::Decoder::new(1 << 10);
+            records.push(&first);
+            let record = records.next().expect("it is RecordIO").expect("it is whole");
+            let event: Event = wire::decode(encoding, &record).expect("it is an event");
+            assert_eq!(event.r#type(), event::Type::AgentRemoved);
+        }
+    }
 }

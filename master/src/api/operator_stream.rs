@@ -25,11 +25,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info_span, warn};
 use warp::reply::{Reply, Response};
 
-use crate::api::legacy::Viewer;
 use crate::api::reads::{self, Read};
-use crate::api::request::Request;
-use crate::api::{Api, operator_events, respond, views};
+use crate::api::{Api, operator_events};
+use crate::low_priority::run_at_low_priority;
 use crate::metrics::Counter;
+use crate::request::Request;
+use crate::respond;
+use crate::viewer::Viewer;
 use crate::watchers::{ChangeEvent, Watch};
 
 /// Heartbeat interval (Mesos: `DEFAULT_HEARTBEAT_INTERVAL`).
@@ -94,7 +96,7 @@ impl OperatorStream {
         let events = async {
             let snapshot_event = {
                 let (api, viewer, encoding) = (Arc::clone(api), self.viewer.clone(), self.encoding);
-                views::run_at_low_priority(move || {
+                run_at_low_priority(move || {
                     let viewer = Viewer::new(&viewer, &api.guard);
                     let state = reads::answer(Read::State, &snapshot, &viewer, Vec::new);
                     record(encoding, &operator_events::subscribed(state, HEARTBEAT.as_secs_f64()))
@@ -131,8 +133,8 @@ impl OperatorStream {
             match next {
                 Ok(events) if may_see(&viewer, &events.change) => {
                     let record = match operator_events::is_unfiltered(&events.change, &viewer) {
-                        true => events.record(self.encoding),
-                        false => events.record_for(&viewer, self.encoding),
+                        true => operator_events::record(&events, self.encoding),
+                        false => operator_events::record_for(&events, &viewer, self.encoding),
                     };
                     self.write(record).await?;
                 }

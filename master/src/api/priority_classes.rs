@@ -13,9 +13,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, respond, routes, scheduler};
+use crate::api::{Api, scheduler};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -83,5 +83,5 @@ async fn list(api: &Api, request: &Request) -> Response {
             || json!({"name": name, "priority": priority, "preempts": preempts, "roles": visible}),
         )
         });
-    routes::json(request, listed.collect::<Value>().to_string().into_bytes())
+    respond::json(request, listed.collect::<Value>().to_string().into_bytes())
 }

@@ -15,9 +15,9 @@ use meros_proto::v1::master::call::UpdateQuota;
 use meros_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, respond, scheduler};
+use crate::api::{Api, scheduler};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 /// Handles `POST /quota` and `DELETE /quota/ROLE`. `GET /quota` is a view.
 pub(crate) async fn answer(api: &Arc<Api>, role: Option<&str>, mut request: Request) -> Response {

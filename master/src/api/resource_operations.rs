@@ -17,9 +17,9 @@ use meros_runtime::http::{Query, check_list};
 use serde_json::value::RawValue;
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, respond, scheduler};
+use crate::api::{Api, scheduler};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 /// Handles the four older endpoints. Their form is `slaveId=ID&resources=JSON`, or `volumes=JSON`.
 pub(crate) async fn answer(api: &Arc<Api>, path: &str, mut request: Request) -> Response {

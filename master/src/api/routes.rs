@@ -1,36 +1,30 @@
 //! Maps paths to handlers.
-//!
-//! Old tools use several aliases of a path: with the prefix `/master`, with `.json` at the end,
-//! with a trailing slash. [`canonical`] removes them.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use http::StatusCode;
 use http::header::{HeaderValue, LOCATION};
-use http::{Method, StatusCode};
 use meros_access::not_authorized;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
-use meros_runtime::http::{accepts_gzip, endpoint_of, jsonp, percent_decoded};
+use meros_runtime::http::{accepts_gzip, percent_decoded};
 use warp::Filter;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
 use crate::api::legacy::{self, View, version};
-use crate::api::request::{self, Request};
-use crate::api::respond::Rejection;
 use crate::api::views::ViewRequest;
 use crate::api::{
     Api, agent_lifecycle, drains, files, logging, maintenance, masters, networks, operator, pages,
-    priority_classes, quota, resource_operations, respond, scheduler, services, teardown, weights,
-    why,
+    priority_classes, quota, resource_operations, scheduler, services, teardown, weights, why,
 };
 use crate::backup::scheduled;
 use crate::front::{self, Target};
-use crate::metrics::Counter;
+use crate::metrics::{Counter, METRICS};
+use crate::paths::{MESOS_ENDPOINTS, SCHEDULER, canonical};
+use crate::request::{self, Request, is_read};
+use crate::respond::{self, Rejection, json, script};
 use crate::usage::routes as usage;
-
-const SCHEDULER: &str = "/api/v1/scheduler";
 
 pub(crate) fn filter(api: Arc<Api>) -> BoxedFilter<(Response,)> {
     request::any().then(move |request| answer(Arc::clone(&api), request)).boxed()
@@ -112,63 +106,10 @@ async fn answer_other(api: Arc<Api>, request: Request) -> Response {
     }
 }
 
-/// The permission that reading metrics requires.
-pub(crate) const METRICS: (Action, Object<'static>) =
-    (Action::GetEndpoint, Object::Path("/metrics/snapshot"));
-
-/// The endpoints of Mesos that also answer all paths below them.
-const ENDPOINTS: &[&str] = &[
-    "/api/v1",
-    SCHEDULER,
-    "/create-volumes",
-    "/destroy-volumes",
-    "/files/browse",
-    "/files/debug",
-    "/files/download",
-    "/files/read",
-    "/flags",
-    "/frameworks",
-    "/health",
-    "/logging/toggle",
-    "/machine/down",
-    "/machine/up",
-    "/maintenance/schedule",
-    "/maintenance/status",
-    "/metrics/snapshot",
-    "/reserve",
-    "/roles",
-    "/slaves",
-    "/state",
-    "/state-summary",
-    "/system/stats",
-    "/tasks",
-    "/teardown",
-    "/ui",
-    "/unreserve",
-    "/version",
-    "/weights",
-];
-
-/// Removes the prefix `/master`, the suffix `.json`, trailing slashes, and what follows an endpoint.
-/// Authentication and firewall rules go by the result, too.
-pub(crate) fn canonical(path: &str) -> &str {
-    // Most requests have this path, and each asks several times.
-    if path == SCHEDULER {
-        return path;
-    }
-    let path = path.trim_end_matches('/');
-    let path = match path.strip_prefix("/master") {
-        Some(rest) if rest.starts_with('/') => rest,
-        _ if path.is_empty() => "/ui",
-        _ => path,
-    };
-    endpoint_of(path, ENDPOINTS).or(path.strip_suffix(".json")).unwrap_or(path)
-}
-
 /// Whether a master answers at `path`, so that a firewall rule for it has an effect.
 pub fn has_endpoint(path: &str) -> bool {
     let path = canonical(path);
-    ENDPOINTS.contains(&path)
+    MESOS_ENDPOINTS.contains(&path)
         || Resource::at(path).is_some()
         || ["/agents/labels", "/masters", "/priority-classes", "/services", "/sign-in", "/why"]
             .contains(&path)
@@ -219,10 +160,6 @@ impl Resource {
             _ => return None,
         })
     }
-}
-
-pub(crate) fn is_read(method: &Method) -> bool {
-    matches!(*method, Method::GET | Method::HEAD)
 }
 
 async fn read_endpoint(api: &Api, request: Request, resource: Resource) -> Response {
@@ -276,54 +213,6 @@ async fn render(api: &Api, request: &Request, view: View) -> Response {
         Err(_) => {
             api.counters.add(Counter::CallsTurnedAway);
             respond::text(StatusCode::SERVICE_UNAVAILABLE, "The master is busy")
-        }
-    }
-}
-
-/// JSON, or JSONP if the query has a callback.
-pub(crate) fn json(request: &Request, text: Vec<u8>) -> Response {
-    match request.query.filled("jsonp") {
-        Some(callback) => script(callback, &text),
-        None => respond::Rendered::json(text, accepts_gzip(&request.headers)).into_response(),
-    }
-}
-
-fn script(callback: &str, json: &[u8]) -> Response {
-    match jsonp(callback, json) {
-        Some(script) => {
-            let response = respond::body("text/javascript", Bytes::from(script));
-            let sniffed = http::header::X_CONTENT_TYPE_OPTIONS;
-            respond::with_header(response, sniffed, HeaderValue::from_static("nosniff"))
-        }
-        None => respond::text(StatusCode::BAD_REQUEST, "'jsonp' must be the name of a function"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_thing_has_many_paths() {
-        for path in [
-            "/state",
-            "/state/",
-            "/state.json",
-            "/master/state",
-            "/master/state.json",
-            "/master/state/",
-        ] {
-            assert_eq!(canonical(path), "/state", "{path}");
-        }
-        for (path, canonical_path) in [
-            ("/master", "/master"),
-            ("/masterpiece/state", "/masterpiece/state"),
-            ("/", "/ui"),
-            ("/ui/tasks", "/ui"),
-            ("/master/api/v1/scheduler", "/api/v1/scheduler"),
-            ("/metrics/snapshot", "/metrics/snapshot"),
-        ] {
-            assert_eq!(canonical(path), canonical_path, "{path}");
         }
     }
 }

@@ -25,9 +25,9 @@ use meros_services::readiness::{self, Report};
 use warp::reply::{Reply, Response};
 
 use crate::api::calls::{self, CheckedCall};
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, framework_spec, respond, scheduler_batches, scheduler_stream};
+use crate::api::{Api, framework_spec, scheduler_batches, scheduler_stream};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 /// Identifies the event stream that a call belongs to.
 pub(super) const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");

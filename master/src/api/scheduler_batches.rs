@@ -10,11 +10,11 @@ use meros_proto::v1::scheduler as v1;
 use meros_proto::wire::Encoding;
 use warp::reply::Response;
 
+use crate::api::Api;
 use crate::api::calls::{self, CheckedCall};
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
 use crate::api::scheduler::{STREAM_ID, check, forward, read};
-use crate::api::{Api, respond};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 /// Enough for three ids of the greatest length.
 const ACKNOWLEDGEMENT_BYTES_MAX: usize = 4_096;

@@ -8,8 +8,8 @@ use meros_proto::wire::Encoding;
 use meros_proto::{extension, v1};
 use prost::Message;
 
-use crate::api::convert;
-use crate::api::legacy::Viewer;
+use crate::convert;
+use crate::viewer::Viewer;
 
 /// Removes from an event what its recipient may not view: roles in the resources of listed agents.
 pub(crate) fn hide_roles(event: &mut SchedulerEvent, viewer: &Viewer<'_>) {

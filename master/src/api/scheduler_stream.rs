@@ -24,10 +24,10 @@ use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, debug, info_span};
 
-use crate::api::legacy::Viewer;
 use crate::api::subscriptions::Open;
 use crate::api::{Api, scheduler_events};
 use crate::connections::OutgoingQueue;
+use crate::viewer::Viewer;
 
 /// Timeout for a slow scheduler to read the remaining events.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -13,9 +13,10 @@ use meros_services::routes::{self, Frontend};
 use serde_json::{Value, json};
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, is_read, json, respond, views};
+use crate::api::Api;
+use crate::low_priority::run_at_low_priority;
+use crate::request::{Request, is_read};
+use crate::respond::{self, Rejection, json};
 use crate::services::EndpointViewer;
 
 /// The most agents that a list in the answer names.
@@ -37,7 +38,7 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
             let reports = api.endpoints.reports().await;
             let prefix = request.query.filled("task_prefix").unwrap_or_default().to_owned();
             let text = move || render(&entries, &prefix, &reports, awaited, &viewer).to_string();
-            views::run_at_low_priority(text).await
+            run_at_low_priority(text).await
         }
         None => None,
     };

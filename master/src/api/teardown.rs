@@ -11,10 +11,10 @@ use meros_proto::ids::FrameworkId;
 use meros_runtime::http::Query;
 use warp::reply::Response;
 
-use crate::api::legacy::Viewer;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, respond, scheduler};
+use crate::api::{Api, scheduler};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
+use crate::viewer::Viewer;
 
 /// Handles `POST /teardown` with the form `frameworkId=ID`.
 pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {

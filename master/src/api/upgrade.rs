@@ -9,10 +9,10 @@ use meros_web::front::Announcement;
 use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
-use crate::api::convert::kept;
-use crate::api::request::Request;
-use crate::api::respond::{self, Rejection};
-use crate::api::{Api, gateways, json, scheduler};
+use crate::api::{Api, gateways, scheduler};
+use crate::convert::kept;
+use crate::request::Request;
+use crate::respond::{self, Rejection, json};
 
 /// How many processes a refusal names.
 const NAMED_MAX: usize = 10;

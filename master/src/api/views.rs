@@ -14,20 +14,17 @@ use meros_proto::caller::Caller;
 use meros_runtime::inbox::Inbox;
 use meros_runtime::runner::RunnerMetrics;
 use tokio::sync::{mpsc, oneshot, watch};
-use tracing::debug;
 
 use crate::api::legacy::{self, View};
-use crate::api::respond::Rendered;
 use crate::connections::Connections;
 use crate::identity::Identity;
 use crate::log::raft::{Node, Registry};
+use crate::low_priority::lower_priority;
 use crate::metrics::Counters;
+use crate::respond::Rendered;
 
 /// Requests that may wait while a batch is rendered.
 const QUEUE_MAX: usize = 1_024;
-
-/// The rendering thread's nice value relative to the others.
-const NICENESS: i32 = 10;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ViewRequest {
@@ -128,28 +125,5 @@ fn snapshot(source: &ViewSource, has_tasks: bool) -> Option<Arc<Snapshot>> {
     match answer.blocking_recv() {
         Ok(Answer::View(snapshot)) => Some(snapshot),
         _ => None,
-    }
-}
-
-/// Runs long work on a low-priority thread of its own. `None`: the operating system refused a
-/// thread.
-pub(crate) async fn run_at_low_priority<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Option<T> {
-    let (done, result) = oneshot::channel();
-    let working = move || {
-        lower_priority();
-        // The client may have disconnected.
-        let _ = done.send(work());
-    };
-    thread::Builder::new().name("master-aside".to_owned()).spawn(working).ok()?;
-    result.await.ok()
-}
-
-/// On Linux each thread has its own priority.
-fn lower_priority() {
-    let this = rustix::thread::gettid();
-    if let Err(error) = rustix::process::setpriority_process(Some(this), NICENESS) {
-        debug!(%error, "could not lower the priority of rendering");
     }
 }

@@ -12,9 +12,9 @@ use meros_proto::resources::Role;
 use serde::Deserialize;
 use warp::reply::Response;
 
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, respond, scheduler};
+use crate::api::{Api, scheduler};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 #[derive(Deserialize)]
 struct Weight {

@@ -12,10 +12,10 @@ use meros_proto::time::Now;
 use serde_json::{Value, json};
 use warp::reply::Response;
 
-use crate::api::legacy::Viewer;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, respond, routes, scheduler, teardown, why_demand};
+use crate::api::{Api, scheduler, teardown, why_demand};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
+use crate::viewer::Viewer;
 
 /// The role is optional. With `roles=false`, only demands, holds and preemptions are explained.
 pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
@@ -45,7 +45,7 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
             let mut json = render(&why, role);
             let visible = why_demand::visible_frameworks(api, &request.caller, &why).await;
             why_demand::add(&mut json, &why, role, &visible);
-            routes::json(&request, json.to_string().into_bytes())
+            respond::json(&request, json.to_string().into_bytes())
         }
         other => scheduler::respond_with(other),
     }

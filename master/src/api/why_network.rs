@@ -15,11 +15,12 @@ use meros_proto::spelling::suggestion;
 use meros_services::addresses::DEFAULT_RANGE;
 use serde_json::{Value, json};
 
+use crate::api::Api;
 use crate::api::networks::{Picture, unavailable};
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
 use crate::api::why_destination::{Destination, Translation};
-use crate::api::{Api, views};
+use crate::low_priority::run_at_low_priority;
+use crate::request::Request;
+use crate::respond::Rejection;
 use crate::services::EndpointViewer;
 
 /// The most kinds of instances of one side that are judged.
@@ -173,7 +174,7 @@ async fn endpoints(api: &Api, request: &Request) -> Result<Vec<Endpoint>, Reject
             |it: &Endpoint| it.kind() == Kind::Agent || !it.ports.is_empty() && viewer.sees(it);
         Vec::from_iter(entries.iter().map(|it| it.endpoint()).filter(is_wanted))
     };
-    views::run_at_low_priority(decode).await.ok_or_else(|| unavailable("it is stopping"))
+    run_at_low_priority(decode).await.ok_or_else(|| unavailable("it is stopping"))
 }
 
 /// `None`: nothing translates the destination.

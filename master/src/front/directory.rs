@@ -20,7 +20,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::Api;
-use crate::api::request::Request;
+use crate::request::Request;
 
 /// The most frameworks with an API.
 const FORWARDED_FRAMEWORKS_MAX: usize = 64;

@@ -20,9 +20,10 @@ use warp::reply::Response;
 use super::directory::Route;
 use super::relay::{self, unreachable};
 use super::{Destination, Target, is_ping};
-use crate::api::request::Request;
-use crate::api::{Api, menu, respond};
-use crate::standby::LeaderAddress;
+use crate::api::{Api, menu};
+use crate::log::raft::LeaderAddress;
+use crate::request::Request;
+use crate::respond;
 
 /// How long a request waits for a new leader.
 const ELECTION_WAIT: Duration = Duration::from_millis(2_500);

@@ -14,8 +14,8 @@ use meros_web::front::{PEER_HEADER, UNREACHABLE_HEADER};
 use warp::reply::{Reply as _, Response};
 
 use super::session::PROOF_HEADER;
-use crate::api::request::Request;
-use crate::api::respond;
+use crate::request::Request;
+use crate::respond;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// They concern one connection.

@@ -22,7 +22,8 @@ use meros_runtime::revocation::Revocation;
 use meros_runtime::server::{Answer, Connection};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
-use crate::api::{canonical, is_read};
+use crate::paths::canonical;
+use crate::request::is_read;
 
 /// POST with a credential signs in, DELETE signs out.
 pub(crate) const PATH: &str = "/session";

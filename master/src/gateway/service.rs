@@ -18,8 +18,7 @@ use tracing::info;
 
 use super::Gateways;
 use crate::api::Api;
-use crate::api::authorize::admits_agent;
-use crate::secrets::is_private;
+use crate::callers::{admits_agent, is_private};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// A gateway reports every second, and is dropped after this time without a report.

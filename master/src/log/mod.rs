@@ -6,4 +6,4 @@
 
 pub(crate) mod raft;
 
-pub use raft::{LogError, StandaloneLog, StorageError};
+pub use raft::{LogError, StorageError};

@@ -20,8 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::hub::{Networks, State, deposed};
 use super::subnets::adopt;
-use crate::agents::known::{authenticate, is_known};
-use crate::api::authorize::admits_agent;
+use crate::callers::{admits_agent, authenticate, is_known};
 
 const REPORT_BYTES_MAX: usize = 16 << 20;
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(30);

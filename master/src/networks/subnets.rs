@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::hub::{Networks, RETRY_PAUSE};
-use crate::agents::known::is_known;
+use crate::callers::is_known;
 use crate::log::raft::Registry;
 use crate::objects::{ObjectError, Objects};
 

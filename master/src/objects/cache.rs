@@ -20,7 +20,7 @@ const MISSED_EVENTS_MAX: usize = 4_096;
 #[derive(Default)]
 pub(crate) struct Contents {
     pub(crate) table: Table,
-    pub(super) space: Space,
+    pub(crate) space: Space,
     /// The version of the last change; 0 before the first.
     pub(crate) revision: u64,
 }

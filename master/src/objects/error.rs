@@ -4,7 +4,7 @@ use http::StatusCode;
 use meros_objects::Key;
 use tonic::{Code, Status};
 
-use crate::api::respond::Rejection;
+use crate::respond::Rejection;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ObjectError {

@@ -6,6 +6,15 @@ use meros_objects::{Key, Object};
 pub(super) const PREFIX: &str = "1/";
 /// An empty row that each transaction writes, so its version is that of the last change.
 pub(super) const REVISION: &str = "1/revision";
+/// Begins the rows of all encrypted values. The number is the version of their layout.
+pub(crate) const VALUES: &str = "values/1/";
+/// What encryption adds to a value at most.
+pub(crate) const SEAL_BYTES_MAX: usize = 93;
+
+/// The row with a version's value.
+pub(crate) fn row_of(Key { kind, namespace, name }: &Key, version: &str) -> String {
+    format!("{VALUES}{kind}/{namespace}/{name}/{version}")
+}
 
 pub(super) fn row_key(Key { kind, namespace, name }: &Key) -> String {
     format!("{PREFIX}{kind}/{namespace}/{name}")

@@ -12,7 +12,7 @@ use meros_objects::kinds::token::Token;
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Object, Spec, Table};
 
 use super::rows;
-use crate::secrets::{SEAL_BYTES_MAX, row_of};
+use crate::objects::{SEAL_BYTES_MAX, row_of};
 
 /// What the shares of all namespaces add up to at most: three quarters of Marathon's store, and of that of the
 /// objects. Jobs get half as much. The rest is left to `default`.
@@ -27,16 +27,16 @@ const ENVELOPE_BYTES: usize = 128;
 
 /// An account for each namespace except `default`.
 #[derive(Debug, Default)]
-pub(super) struct Space {
+pub(crate) struct Space {
     accounts: BTreeMap<String, Account>,
     /// The sum over all accounts.
     set_aside: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Account {
-    pub(super) share: u64,
-    pub(super) used: u64,
+pub(crate) struct Account {
+    pub(crate) share: u64,
+    pub(crate) used: u64,
 }
 
 impl Account {
@@ -48,7 +48,7 @@ impl Account {
 
 impl Space {
     /// Follows an event that `table` doesn't have yet.
-    pub(super) fn apply(&mut self, table: &Table, event: &Event) {
+    pub(crate) fn apply(&mut self, table: &Table, event: &Event) {
         match event {
             Event::All(objects) => {
                 *self = Self::default();
@@ -61,13 +61,13 @@ impl Space {
         }
     }
 
-    pub(super) fn account(&self, namespace: &str) -> Account {
+    pub(crate) fn account(&self, namespace: &str) -> Account {
         self.accounts.get(namespace).copied().unwrap_or_default()
     }
 
     /// Checks a namespace's new settings. Shares don't overlap, so no member can take space that another namespace
     /// has or will get.
-    pub(super) fn check_share(&self, key: &Key, spec: &Namespace) -> Result<(), String> {
+    pub(crate) fn check_share(&self, key: &Key, spec: &Namespace) -> Result<(), String> {
         let (own, wanted) = (self.account(&key.name).set_aside(), share_of(spec));
         let left = SHARES_BYTES.saturating_sub(self.set_aside - own);
         if wanted <= own.max(left) {
@@ -81,7 +81,7 @@ impl Space {
     }
 
     /// Checks that `new` fits in the place of `old`. What doesn't grow always does.
-    pub(super) fn check_object(&self, old: Option<&Object>, new: &Object) -> Result<(), String> {
+    pub(crate) fn check_object(&self, old: Option<&Object>, new: &Object) -> Result<(), String> {
         let Key { kind, namespace, .. } = &new.key;
         let Some(&Account { share, used }) = self.accounts.get(namespace) else { return Ok(()) };
         let after = used - old.map_or(0, size_of_rows) + size_of_rows(new);

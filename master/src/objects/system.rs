@@ -34,7 +34,7 @@ pub(crate) fn system_user(object: &Object) -> Option<&str> {
 }
 
 /// Refuses a removal that isn't forced if the object is one of the cluster's own.
-pub(super) fn check_removal(object: &Object) -> Result<(), ObjectError> {
+pub(crate) fn check_removal(object: &Object) -> Result<(), ObjectError> {
     system_user(object).map_or(Ok(()), |user| {
         Err(ObjectError::Conflict(format!(
             "the {} is the cluster's own, and {user} stops working without it. `meros leave` there \

@@ -13,7 +13,7 @@ pub(crate) struct Transaction<'a> {
     /// All objects, without the changes of this transaction.
     pub(crate) table: &'a Table,
     /// What they take.
-    pub(super) space: &'a Space,
+    pub(crate) space: &'a Space,
     pub(crate) now: Timestamp,
     /// Fields that only the answer to this change has, beside those of the object.
     pub(crate) shown_once: serde_json::Map<String, serde_json::Value>,
@@ -34,7 +34,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Checks that an object's namespace has room for it.
-    pub(super) fn check_room(&self, new: &Object) -> Result<(), ObjectError> {
+    pub(crate) fn check_room(&self, new: &Object) -> Result<(), ObjectError> {
         let old = self.table.get(&new.key).filter(|it| !it.is_removed());
         super::allowance::check(self.table, new)
             .and_then(|()| self.space.check_object(old.map(AsRef::as_ref), new))

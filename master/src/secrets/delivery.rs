@@ -17,6 +17,7 @@ use tracing::warn;
 use super::Secrets;
 use super::grants::{Grant, Subject};
 use super::launches::{LinkGrants, minutes_now};
+use crate::callers::is_private;
 
 /// The open requests of an agent. Each file that is replaced in place has one.
 const REQUESTS_MAX: usize = 16_384;
@@ -213,11 +214,6 @@ impl Secrets {
             Err(_) => Err(format!("cannot read '{reference}'")),
         }
     }
-}
-
-/// Whether nobody on the way can read it.
-pub(crate) fn is_private(connection: &Connection) -> bool {
-    connection.party.is_some() || connection.peer.ip().to_canonical().is_loopback()
 }
 
 /// A field of a value that is a JSON object.

@@ -21,11 +21,9 @@ use super::peers::Peers;
 use super::usage::Usage;
 use crate::api::Api;
 use crate::log::raft::{Node, Registry};
-use crate::objects::{ObjectError, Objects};
+use crate::objects::{ObjectError, Objects, row_of};
 use crate::store::ReservedRows;
 
-/// Begins the rows of all values. The number is the version of their layout.
-pub(super) const VALUES: &str = "values/1/";
 /// So many lookups of built-in resolvers run at once.
 const LOOKUPS_MAX: usize = 32;
 
@@ -57,11 +55,6 @@ pub(crate) struct Secrets {
     pub(super) plugins: Host,
     pub(super) lookups: Semaphore,
     is_on_loopback: bool,
-}
-
-/// The row with a version's value.
-pub(crate) fn row_of(Key { kind, namespace, name }: &Key, version: &str) -> String {
-    format!("{VALUES}{kind}/{namespace}/{name}/{version}")
 }
 
 impl Secrets {

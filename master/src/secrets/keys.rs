@@ -22,12 +22,13 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, U
 use ring::digest::{SHA256, digest};
 use tracing::error;
 
+use crate::objects::SEAL_BYTES_MAX;
+
 const HEADER: &str = "meros secret keys 1";
 const ID_BYTES_MAX: usize = 64;
 /// The hexadecimal digits of the digest in an id.
 const DIGEST_DIGITS: usize = 32;
-/// What encryption adds to a value at most.
-pub(crate) const SEAL_BYTES_MAX: usize = 1 + ID_BYTES_MAX + NONCE_LEN + MAX_TAG_LEN;
+const _: () = assert!(SEAL_BYTES_MAX == 1 + ID_BYTES_MAX + NONCE_LEN + MAX_TAG_LEN);
 
 type All = BTreeMap<String, [u8; 32]>;
 

@@ -20,8 +20,8 @@ mod upkeep;
 mod usage;
 mod volumes;
 
-pub(crate) use delivery::{Delivery, is_private};
-pub(crate) use handle::{Parts, Secrets, row_of};
-pub(crate) use keys::{SEAL_BYTES_MAX, are_keys_intact};
+pub(crate) use delivery::Delivery;
+pub(crate) use handle::{Parts, Secrets};
+pub(crate) use keys::are_keys_intact;
 pub(crate) use launches::{LinkGrants, refuse, remove_grants};
 pub(crate) use peers::PeerService;

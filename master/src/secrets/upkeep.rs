@@ -10,10 +10,10 @@ use meros_runtime::backoff::Backoff;
 use serde_json::json;
 use tracing::{info, warn};
 
-use super::handle::{VALUES, not_stored};
+use super::handle::not_stored;
 use super::{Secrets, keys};
 use crate::log::raft::RaftStatus;
-use crate::objects::{ObjectError, put_row};
+use crate::objects::{ObjectError, VALUES, put_row};
 
 /// Fewer than a transaction may have.
 const ROWS_AT_ONCE: u32 = 100;

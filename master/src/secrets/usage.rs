@@ -15,7 +15,7 @@ use meros_secrets::{places, split_grant};
 use tonic::Status;
 
 use crate::api::Api;
-use crate::api::convert::kept;
+use crate::convert::kept;
 use crate::objects::Objects;
 
 #[derive(Default)]

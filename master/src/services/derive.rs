@@ -16,7 +16,7 @@ use meros_services::readiness::Report;
 use meros_services::records::LEADER;
 use meros_services::task::RunningTask;
 
-use crate::api::convert::{kept, task_status};
+use crate::convert::{kept, task_status};
 
 /// Reports are kept for this many tasks that don't run here: their agents may not be back yet.
 const EARLY_REPORTS_MAX: usize = 1 << 20;

@@ -21,8 +21,7 @@ use super::hub::Hub;
 use super::hub_state::{Order, Sender};
 use super::subscribers::{Delivery, Subscriber};
 use super::viewer::EndpointViewer;
-use crate::admission::grpc_caller;
-use crate::api::authorize::admits_agent;
+use crate::callers::{admits_agent, grpc_caller};
 
 /// Updates that may wait for a subscriber.
 const QUEUE_MAX: usize = 1_024;

@@ -25,9 +25,9 @@ use super::allowance::Allowances;
 use super::handle::{StoreHandle, StoreUnavailable};
 use super::reserved;
 use super::view::{ReadError, View};
-use crate::admission::grpc_caller;
+use crate::callers::grpc_caller;
+use crate::log::raft::redirect_to_leader;
 use crate::objects::Objects;
-use crate::server::redirect_to_leader;
 
 /// The largest request: a transaction of the maximum size with its overhead.
 const REQUEST_BYTES_MAX: usize = 5 << 20;

@@ -10,10 +10,11 @@ use meros_runtime::http::Query;
 use tokio::sync::Semaphore;
 
 use super::rights::Rights;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, METRICS};
+use crate::api::Api;
 use crate::front::MARATHON;
+use crate::metrics::METRICS;
+use crate::request::Request;
+use crate::respond::Rejection;
 
 /// Each reader takes a thread, and may have to wait for a survey.
 pub(super) static READING: Semaphore = Semaphore::const_new(2);

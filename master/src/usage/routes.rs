@@ -12,10 +12,11 @@ use warp::reply::Response;
 use super::handle::Usage;
 use super::query::{READING, Selection, busy};
 use super::rights::Rights;
-use crate::api::legacy::Viewer;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
-use crate::api::{Api, is_read, json, views};
+use crate::api::Api;
+use crate::low_priority::run_at_low_priority;
+use crate::request::{Request, is_read};
+use crate::respond::{Rejection, json};
+use crate::viewer::Viewer;
 
 pub(crate) const PATHS: [&str; 3] = [HISTORY, "/usage/tasks", QUOTAS];
 const QUOTAS: &str = "/usage/quotas";
@@ -108,7 +109,7 @@ async fn list_tasks(api: Arc<Api>, request: Request) -> Result<Response, Rejecti
     let Answer::View(snapshot) = api.ask(false, |reply| Input::View { reply }).await? else {
         return Err(busy());
     };
-    let rendering = views::run_at_low_priority(move || {
+    let rendering = run_at_low_priority(move || {
         let _permit = permit;
         json(&request, tasks(&api.usage, &snapshot, &Viewer::new(&request.caller, &api.guard)))
     });

@@ -13,9 +13,8 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::agents::known::authenticate;
 use crate::api::Api;
-use crate::api::authorize::admits_agent;
+use crate::callers::{admits_agent, authenticate};
 use crate::metrics::Counter;
 
 /// Enough for 25,000 tasks.

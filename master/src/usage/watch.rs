@@ -19,8 +19,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::handle::{Usage, app_from};
 use super::rights::Rights;
-use crate::admission::grpc_caller;
 use crate::api::Api;
+use crate::callers::grpc_caller;
 
 const WATCHED_APPS_MAX: usize = 20_000;
 /// For the members of a namespace, who may open many streams.

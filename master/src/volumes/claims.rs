@@ -10,7 +10,8 @@ use serde_json::json;
 
 use super::duties::{concerns_creation, deletion, described};
 use super::ledger;
-use crate::objects::{ObjectError, Transaction, create_volume};
+use crate::objects::{ObjectError, Transaction};
+use crate::volumes::lifecycle::create_volume;
 
 pub(super) fn claim(
     transaction: &mut Transaction<'_>,

@@ -9,8 +9,8 @@ use http_body_util::{BodyExt as _, Limited};
 use meros_objects::Key;
 use serde_json::Value;
 
-use crate::agents::known::is_known;
 use crate::api::Api;
+use crate::callers::is_known;
 use crate::front::{BATCH, MARATHON, ask_as_master};
 
 /// The kind of a key by which a master asks the leader for such a definition.

@@ -11,6 +11,7 @@ pub(crate) mod csi;
 mod definitions;
 mod duties;
 pub(crate) mod ledger;
+pub(crate) mod lifecycle;
 mod moves;
 mod reports;
 mod service;

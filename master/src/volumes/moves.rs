@@ -13,7 +13,8 @@ use serde_json::json;
 
 use super::duties::move_of;
 use super::ledger;
-use crate::objects::{ObjectError, Transaction, delete_copy};
+use crate::objects::{ObjectError, Transaction};
+use crate::volumes::lifecycle::delete_copy;
 
 /// Volumes that move together, with their next statuses. The first is the one that the caller has named.
 struct Group {

@@ -28,9 +28,8 @@ use super::csi;
 use super::duties::{Index, KnownDuties};
 use super::survey::Survey;
 use super::{claims, ledger, moves, reports};
-use crate::agents::known::{authenticate, is_known};
 use crate::api::Api;
-use crate::api::authorize::admits_agent;
+use crate::callers::{admits_agent, authenticate, is_known};
 use crate::log::raft::Registry;
 use crate::objects::{ObjectError, Objects};
 

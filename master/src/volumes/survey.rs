@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use crate::agents::known::is_known;
 use crate::api::Api;
+use crate::callers::is_known;
 use crate::log::raft::Registry;
 use crate::objects::ObjectError;
 

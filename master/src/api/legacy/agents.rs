@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use meros_master_core::encoded;
 use meros_master_core::{AgentView, RecoveredAgent, Snapshot};
 use meros_proto::resources::Resources;
 use meros_proto::v1;
@@ -10,12 +11,11 @@ use prost::Message;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 
-use crate::api::convert;
 use crate::api::legacy::resources::ResourceSums;
 use crate::api::legacy::sequence::Sequence;
-use crate::api::legacy::viewer::Viewer;
 use crate::api::reads::agents::drain_info;
-use meros_master_core::encoded;
+use crate::convert;
+use crate::viewer::Viewer;
 
 /// `AgentInfo.attributes`.
 const ATTRIBUTES: u32 = 5;

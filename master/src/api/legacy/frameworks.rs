@@ -7,11 +7,11 @@ use meros_proto::v1;
 use serde::Serialize;
 use serde::ser::Serializer;
 
-use crate::api::convert;
 use crate::api::legacy::resources::ResourceSums;
 use crate::api::legacy::sequence::Sequence;
 use crate::api::legacy::tasks::{self, ExecutorObject, TaskObject};
-use crate::api::legacy::viewer::Viewer;
+use crate::convert;
+use crate::viewer::Viewer;
 
 /// A framework with its tasks. Serialized without an intermediate copy.
 pub(super) struct FrameworkObject<'a> {

@@ -24,7 +24,5 @@ mod tasks;
 #[cfg(test)]
 mod speed;
 mod view;
-mod viewer;
 
 pub(crate) use view::{View, flags, render, system_stats};
-pub(crate) use viewer::Viewer;

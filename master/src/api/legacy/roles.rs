@@ -7,7 +7,7 @@ use meros_proto::resources::{Name, Quantities, Resources, Scalar};
 use serde::Serialize;
 
 use crate::api::legacy::resources::ResourceSums;
-use crate::api::legacy::viewer::Viewer;
+use crate::viewer::Viewer;
 
 #[derive(Serialize)]
 pub(super) struct Roles {

@@ -28,8 +28,7 @@ use serde::ser::Serializer;
 use crate::Flags;
 use crate::api::legacy::state;
 use crate::api::legacy::view::json_into;
-use crate::api::legacy::viewer::Viewer;
-use crate::identity::Identity;
+use crate::viewer::Viewer;
 
 const AGENTS: u64 = 10_000;
 const FRAMEWORKS: u64 = 100;
@@ -294,7 +293,7 @@ fn a_large_state_renders_near_the_speed_of_its_bare_encoding() {
     let tasks = cluster.tasks;
     let config = crate::Config::try_from(Flags::default()).expect("the defaults are valid");
     let id = MasterId::parse("master").expect("a valid id");
-    let identity = Identity::new(id, &config, 5050, Timestamp::default());
+    let identity = config.identity(id, 5050, Timestamp::default());
     let guard = Guard::default();
     let caller = Caller::default();
     let mut bytes = 0;

@@ -10,9 +10,9 @@ use serde::ser::Serializer;
 
 use crate::api::legacy::sequence::Sequence;
 use crate::api::legacy::version::Build;
-use crate::api::legacy::viewer::Viewer;
 use crate::api::legacy::{agents, frameworks};
 use crate::identity::Identity;
+use crate::viewer::Viewer;
 
 pub(super) struct State<'a> {
     identity: &'a Identity,

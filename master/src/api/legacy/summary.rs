@@ -10,8 +10,8 @@ use serde::Serialize;
 use crate::api::legacy::agents::{self, AgentObject};
 use crate::api::legacy::frameworks::FrameworkSummary;
 use crate::api::legacy::tasks::all_tasks;
-use crate::api::legacy::viewer::Viewer;
 use crate::identity::Identity;
+use crate::viewer::Viewer;
 
 /// The object has no fields for the newer states DROPPED and GONE.
 const COUNTED: [TaskState; 10] = [

@@ -9,7 +9,7 @@ use serde::ser::Serializer;
 
 use crate::api::legacy::sequence::Sequence;
 use crate::api::legacy::tasks::{TaskObject, all_frameworks, all_tasks};
-use crate::api::legacy::viewer::Viewer;
+use crate::viewer::Viewer;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Page {

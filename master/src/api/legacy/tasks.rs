@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use meros_master_core::encoded::{self, Value};
 use meros_master_core::{FrameworkView, Snapshot, Status, Task};
 use meros_proto::resources::Resources;
 use meros_proto::time::Timestamp;
@@ -12,12 +13,11 @@ use meros_proto::wire::Wire;
 use serde::Serialize;
 use serde::ser::Serializer;
 
-use crate::api::convert;
 use crate::api::legacy::container_status::ContainerStatus;
 use crate::api::legacy::labels::LabelList;
 use crate::api::legacy::resources::ResourceSums;
-use crate::api::legacy::viewer::Viewer;
-use meros_master_core::encoded::{self, Value};
+use crate::convert;
+use crate::viewer::Viewer;
 
 pub(super) struct TaskObject<'a>(pub(super) &'a Task);
 

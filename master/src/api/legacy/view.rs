@@ -7,13 +7,13 @@ use meros_proto::wire::Encoding;
 use meros_runtime::http::Query;
 use serde::Serialize;
 
-use crate::api::legacy::viewer::Viewer;
 use crate::api::legacy::{agents, frameworks, metrics, roles, state, summary, task_page};
 use crate::api::reads::Read;
-use crate::api::respond::Rendered;
 use crate::api::views::{ViewRequest, ViewSource};
 use crate::api::{operator, reads};
 use crate::identity::Identity;
+use crate::respond::Rendered;
+use crate::viewer::Viewer;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum View {

@@ -7,8 +7,8 @@ use warp::reply::Response;
 
 use super::context::Context;
 use crate::api::Api;
-use crate::api::request::Request;
-use crate::api::respond::{self, Rejection};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 use crate::usage::Selection;
 
 /// For an agent or the cluster.

@@ -18,10 +18,10 @@ use tokio::runtime::Handle;
 
 use super::remote::Remote;
 use crate::api::context::Api;
-use crate::api::legacy::Viewer;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
 use crate::front::{BATCH, MARATHON};
+use crate::request::Request;
+use crate::respond::Rejection;
+use crate::viewer::Viewer;
 
 pub(super) struct Context {
     pub(super) api: Arc<Api>,

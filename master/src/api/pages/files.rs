@@ -21,8 +21,8 @@ use warp::reply::{Reply as _, Response};
 use super::context::{Context, busy};
 use super::sandbox::{Failure, Sandbox};
 use super::{site, tasks};
-use crate::api::respond::Rejection;
-use crate::api::views;
+use crate::low_priority::run_at_low_priority;
+use crate::respond::Rejection;
 
 const PAGE: &str = "/ui/task/files";
 const PART_BYTES: u64 = 64 << 10;
@@ -74,7 +74,7 @@ pub(super) async fn show(cx: Context) -> Result<Response, Rejection> {
     let sandbox = Sandbox::of(&cx, Some(found), Action::AccessSandbox);
     drop(cx);
     let content = async { place.read(&sandbox?).await }.await;
-    let rendered = views::run_at_low_priority(move || {
+    let rendered = run_at_low_priority(move || {
         let page = page.with(place.toolbar(matches!(content, Ok(Content::File(_)))));
         let page = match &content {
             Ok(Content::Folder { listing, .. }) => match serde_json::from_slice(listing) {

@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::context::{Context, framework_link, operator_call, size};
 use super::tasks;
-use crate::api::convert::kept;
 use crate::api::why;
+use crate::convert::kept;
 use crate::front::MARATHON;
 
 pub(super) fn list(cx: &Context) -> Page {

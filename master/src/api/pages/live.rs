@@ -15,9 +15,9 @@ use tokio::sync::mpsc;
 use warp::reply::{Reply as _, Response};
 
 use crate::api::Api;
-use crate::api::request::Request;
-use crate::api::respond::{self, Rejection};
 use crate::front::{BATCH, MARATHON, ask_framework};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 /// Also has the changes of objects, apps and jobs. It is one stream, because a browser has only six connections.
 pub(super) const OF_ALL: &str = "/ui/changes?all=true";

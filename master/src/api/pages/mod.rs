@@ -36,10 +36,10 @@ use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use super::context::Api;
-use super::request::Request;
-use super::respond::{self, Rejection};
-use super::views;
 use crate::front::{BATCH, MARATHON};
+use crate::low_priority::run_at_low_priority;
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 use context::{Context, busy};
 use remote::Remote;
 
@@ -75,7 +75,7 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
         "/ui/tasks/output" => return Ok(sandbox::outputs(&Context::read(api, request).await?)),
         "/ui/task/addresses" => {
             let cx = Context::read(api, request).await?;
-            let part = views::run_at_low_priority(move || services::of_task(&cx)).await;
+            let part = run_at_low_priority(move || services::of_task(&cx)).await;
             return Ok(respond::body("text/html; charset=utf-8", part.ok_or_else(busy)?.0.into()));
         }
         "" | "/ui" => overview::show,
@@ -108,7 +108,7 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
     let permit = RENDERING.acquire().await;
     let mut cx = Context::read(api, request).await?;
     cx.remote = remote;
-    let rendered = views::run_at_low_priority(move || {
+    let rendered = run_at_low_priority(move || {
         let _permit = permit;
         site(&cx).respond(&page(&cx), began.elapsed())
     });

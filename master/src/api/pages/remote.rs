@@ -8,8 +8,8 @@ use meros_web::url;
 use serde_json::Value;
 
 use crate::api::Api;
-use crate::api::request::Request;
 use crate::front::{BATCH, MARATHON, ask_framework};
+use crate::request::Request;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -22,8 +22,8 @@ use tokio::sync::mpsc;
 use warp::reply::{Reply, Response};
 
 use super::context::{Context, FrameworkTask};
-use crate::api::respond::{self, Rejection};
 use crate::front;
+use crate::respond::{self, Rejection};
 
 /// How much of the end of a file is shown at first. A reader that falls further behind skips ahead.
 const TAIL_BYTES: u64 = 256 << 10;

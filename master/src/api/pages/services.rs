@@ -13,7 +13,7 @@ use meros_web::{Link, Page, cells, facts, show};
 
 use super::context::Context;
 use super::ports;
-use crate::api::convert::kept;
+use crate::convert::kept;
 use crate::front::MARATHON;
 use crate::services::EndpointViewer;
 

@@ -15,7 +15,7 @@ use meros_web::{Link, Page, Table, cells, facts, show, url};
 
 use super::context::{Context, FrameworkTask, framework_link, size};
 use super::frameworks::page_of;
-use crate::api::convert::{kept, task_status};
+use crate::convert::{kept, task_status};
 
 const STATES: &[&str] = &[
     "staging",

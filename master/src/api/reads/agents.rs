@@ -11,8 +11,8 @@ use meros_proto::v1;
 use meros_proto::v1::agent_info::capability::Type as Capability;
 use meros_proto::v1::master::response::{GetAgents, get_agents};
 
-use crate::api::convert::{kept, time_info};
-use crate::api::legacy::Viewer;
+use crate::convert::{kept, time_info};
+use crate::viewer::Viewer;
 
 /// All registered agents, and recovered ones that have not reregistered yet.
 pub(super) fn all(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetAgents {

@@ -16,7 +16,7 @@ use meros_proto::v1::master::call::Type as Asked;
 use meros_proto::v1::master::response::{self, Type};
 use meros_proto::v1::master::{Response as Answer, response::GetState};
 
-use crate::api::legacy::Viewer;
+use crate::viewer::Viewer;
 
 /// A call that reads the whole cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use meros_master_core::{OperationView, Snapshot};
 use meros_proto::v1::master::response::GetOperations;
 use meros_proto::{operation_uuid, v1};
 
-use crate::api::convert::{kept, operation_status};
-use crate::api::legacy::Viewer;
+use crate::convert::{kept, operation_status};
+use crate::viewer::Viewer;
 
 /// Operations of frameworks that the viewer may see, on resources of roles that it may see.
 /// Operators' operations finish at once and are never listed.

@@ -9,7 +9,7 @@ use meros_proto::v1;
 use meros_proto::v1::quota::{QuotaConfig, QuotaInfo, QuotaStatus};
 use meros_proto::v1::value::Type;
 
-use crate::api::legacy::Viewer;
+use crate::viewer::Viewer;
 
 /// Quotas of the roles that the viewer may see.
 pub(crate) fn status(snapshot: &Snapshot, viewer: &Viewer<'_>) -> QuotaStatus {

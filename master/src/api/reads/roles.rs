@@ -5,7 +5,7 @@ use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::v1::master::response::{GetRoles, GetWeights};
 
-use crate::api::legacy::Viewer;
+use crate::viewer::Viewer;
 
 pub(super) fn all(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetRoles {
     let role = |role: &RoleView| {

@@ -7,8 +7,8 @@ use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::v1::master::response::{GetExecutors, GetTasks, get_executors};
 
-use crate::api::convert::{kept, task_status};
-use crate::api::legacy::Viewer;
+use crate::convert::{kept, task_status};
+use crate::viewer::Viewer;
 
 /// The tasks that the viewer may see. None is ever pending, because an accepted task is sent to its
 /// agent at once.

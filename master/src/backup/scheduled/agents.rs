@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::schedule::RETRY_PAUSE;
-use crate::agents::known::is_known;
 use crate::api::Api;
+use crate::callers::is_known;
 use crate::front::post_to_agent;
 
 /// How long a run waits for an agent, which may be on its way to a new leader.

@@ -19,7 +19,8 @@ use super::agents;
 use super::routes::describe;
 use crate::api::Api;
 use crate::objects::ObjectError::{self, Conflict};
-use crate::objects::{Objects, Transaction, create_volume, delete_on};
+use crate::objects::{Objects, Transaction};
+use crate::volumes::lifecycle::{create_volume, delete_on};
 
 /// How long the claims of ended tasks may take to end.
 const RELEASE_WAIT: Duration = Duration::from_secs(10);

@@ -16,10 +16,10 @@ use super::restore::{Wish, restore};
 use super::schedule::Task;
 use super::{agents, repository};
 use crate::api::Api;
-use crate::api::request::Request;
-use crate::api::respond::{self, Rejection};
 use crate::objects::ObjectError::{self, Conflict, Invalid};
 use crate::objects::Objects;
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 const RUN: &str = "/backups/run";
 const VERIFY: &str = "/backups/verify";

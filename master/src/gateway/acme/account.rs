@@ -7,8 +7,8 @@ use meros_objects::Object;
 use meros_objects::kinds::acme::{AcmeAccount, VALUE_ID};
 
 use super::client::{Client, is_problem};
-use crate::objects::{ObjectError, Transaction};
-use crate::secrets::{Secrets, row_of};
+use crate::objects::{ObjectError, Transaction, row_of};
+use crate::secrets::Secrets;
 
 /// Returns the account's URL and credentials. It keeps the present account if that is still valid for `spec`.
 pub(crate) async fn register(

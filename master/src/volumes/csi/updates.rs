@@ -13,8 +13,9 @@ use tonic::Request;
 
 use super::orders::Orders;
 use super::rules::{secret_key, volume_of};
+use crate::callers::is_private;
 use crate::objects::{ObjectError, Transaction};
-use crate::secrets::{Secrets, is_private};
+use crate::secrets::Secrets;
 
 /// `disk` is that of the agent.
 pub(crate) async fn update(

@@ -19,9 +19,9 @@ use tokio::time::timeout;
 
 use super::screen::Size;
 use crate::api::Api;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
 use crate::front;
+use crate::request::Request;
+use crate::respond::Rejection;
 
 const SHELL: [&str; 3] = ["/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec /bin/sh"];
 const JSON: &str = "application/json";

@@ -6,9 +6,9 @@ use meros_proto::v1::TaskState;
 use meros_web::Page;
 
 use super::backlog::SCROLLBACK_LINES;
-use crate::api::legacy::Viewer;
 use crate::api::pages::context::{Context, FrameworkTask};
 use crate::api::pages::tasks;
+use crate::viewer::Viewer;
 
 /// By the master's rules. The agent applies its own too.
 pub(in crate::api::pages) fn may_open(cx: &Context, (framework, task): FrameworkTask<'_>) -> bool {

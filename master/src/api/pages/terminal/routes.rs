@@ -18,8 +18,8 @@ use super::{may_open, output};
 use crate::api::Api;
 use crate::api::pages::context::Context;
 use crate::api::pages::{sandbox, tasks};
-use crate::api::request::Request;
-use crate::api::respond::{self, Rejection};
+use crate::request::Request;
+use crate::respond::{self, Rejection};
 
 const INPUT_BYTES_MAX: usize = 64 << 10;
 const CTRL_C: u8 = 3;

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 
 use super::command::Command;
 use super::screen::Size;
-use crate::api::request::Request;
-use crate::api::respond::Rejection;
+use crate::request::Request;
+use crate::respond::Rejection;
 
 const TERMINALS_MAX: usize = 100;
 const USER_TERMINALS_MAX: usize = 10;

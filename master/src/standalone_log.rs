@@ -8,8 +8,7 @@ use meros_runtime::durable::Durable;
 use meros_runtime::work_dir::WorkDir;
 use tokio::sync::watch;
 
-use super::node::{MasterAddress, MemberInfo, RaftStatus};
-use super::registry::LeaderLog;
+use crate::log::raft::{self, LeaderLog, MasterAddress, MemberInfo, RaftStatus};
 use crate::run::RunError;
 
 /// Commits the core's operations like a single master.
@@ -31,7 +30,7 @@ impl StandaloneLog {
             registry_version: VERSION,
             identities: watch::channel(None).1,
         };
-        let (node, _thread) = super::open(&work_dir, info, false)?;
+        let (node, _thread) = raft::open(&work_dir, info, false)?;
         let status = node.status().borrow().clone();
         let RaftStatus::Leading { term } = status else {
             return Err(RunError::GaveUp("this master isn't alone".to_owned()));

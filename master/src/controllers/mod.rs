@@ -16,7 +16,7 @@ mod secret;
 mod secret_claim;
 mod token;
 mod user_group;
-pub(super) mod volume;
+mod volume;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -26,20 +26,19 @@ use meros_objects::kinds::backup::{Backup, ClusterBackup};
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::{Key, Kind, Object, Spec};
 
-use super::error::ObjectError;
-use super::transaction::Transaction;
-use crate::api::request::SHORT_BODY_BYTES_MAX;
+use crate::objects::{ObjectError, Transaction};
+use crate::request::SHORT_BODY_BYTES_MAX;
 use crate::secrets::Secrets;
 
 /// The result of a controller's step that may wait.
-pub(super) type Later<'a, T> = BoxFuture<'a, Result<T, ObjectError>>;
+pub(crate) type Later<'a, T> = BoxFuture<'a, Result<T, ObjectError>>;
 
 /// Completes an object with what was prepared for it, after [`Controller::put`].
-pub(super) type Completion<'a> =
+pub(crate) type Completion<'a> =
     Box<dyn Fn(&mut Transaction<'_>, &mut Object) -> Result<(), ObjectError> + Send + Sync + 'a>;
 
 /// A kind's part of a change. The caller is authorized, the spec valid, and the namespace exists.
-pub(super) trait Controller: Send + Sync {
+pub(crate) trait Controller: Send + Sync {
     fn kind(&self) -> Kind;
 
     /// Whether its objects give rights. Then no ACL can permit a change, only a policy.
@@ -88,7 +87,7 @@ pub(super) trait Controller: Send + Sync {
     }
 }
 
-pub(super) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Controller>> {
+pub(crate) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Controller>> {
     let objects = secrets.objects().clone();
     vec![
         // One line for each kind.

@@ -27,12 +27,10 @@ use warp::filters::BoxedFilter;
 use warp::reply::Response;
 use warp::{Filter, Reply};
 
-use super::Objects;
-use super::controllers::{self, Controller};
-use super::error::ObjectError;
-use crate::api::is_read;
-use crate::api::request::{self, Request};
-use crate::api::respond::{self, Rejection};
+use crate::controllers::{self, Controller};
+use crate::objects::{ObjectError, Objects, check_removal};
+use crate::request::{self, Request, is_read};
+use crate::respond::{self, Rejection};
 use crate::secrets::Secrets;
 
 /// Begins all paths.
@@ -301,7 +299,7 @@ impl ObjectRoutes {
                 .ok_or_else(|| ObjectError::Missing(key.clone()))?;
             check_version(key, version, old.version)?;
             if !is_forced {
-                super::system::check_removal(old)?;
+                check_removal(old)?;
             }
             controller.remove(transaction, old)?;
             match controller.holds_names() {

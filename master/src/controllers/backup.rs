@@ -13,7 +13,8 @@ use super::{Completion, Controller, Later, ObjectError, Transaction};
 use crate::backup::scheduled::{
     CREDENTIALS_ID, destination_of, plan_next_run, plan_next_verification,
 };
-use crate::secrets::{Secrets, row_of};
+use crate::objects::row_of;
+use crate::secrets::Secrets;
 
 /// The most backups of a namespace other than `default`: their statuses grow without a check of its space.
 const BACKUPS_MAX: usize = 100;

@@ -12,8 +12,8 @@ use meros_runtime::server::Connection;
 use warp::Filter;
 use warp::path::FullPath;
 
-use crate::admission::Admitted;
-use crate::api::respond::Rejection;
+use crate::callers::Admitted;
+use crate::respond::Rejection;
 
 /// The largest accepted body. A call that launches thousands of tasks is well below it.
 const BODY_BYTES_MAX: usize = 64 << 20;
@@ -118,4 +118,8 @@ impl Request {
             )),
         }
     }
+}
+
+pub(crate) fn is_read(method: &Method) -> bool {
+    matches!(*method, Method::GET | Method::HEAD)
 }

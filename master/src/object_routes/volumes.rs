@@ -10,11 +10,11 @@ use meros_proto::cluster_version::Gate;
 use warp::reply::Response;
 
 use super::{ObjectRoutes, check_version};
-use crate::api::request::{self, Request};
-use crate::api::respond::{self, Rejection};
-use crate::objects::controllers::Controller;
-use crate::objects::controllers::volume::{create, order_deletion};
+use crate::controllers::Controller;
 use crate::objects::{ObjectError, Transaction};
+use crate::request::{self, Request};
+use crate::respond::{self, Rejection};
+use crate::volumes::lifecycle::{create_volume, order_deletion};
 use crate::volumes::{DEFINED_VOLUME, ledger};
 
 /// The query of a removal.
@@ -111,7 +111,7 @@ fn carry_out(
     let spec = spec.map_err(|why| ObjectError::Conflict(format!("the {key} {why}")))?;
     match spec.filter(|_| reinstates && table.get(key).is_none()) {
         // The namespace must exist, and have room and the privileges for it.
-        Some(spec) => create(transaction, key.clone(), &spec).map(drop),
+        Some(spec) => create_volume(transaction, key.clone(), &spec).map(drop),
         None => Ok(()),
     }
 }

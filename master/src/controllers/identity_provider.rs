@@ -8,7 +8,8 @@ use serde::Deserialize as _;
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::secrets::{Secrets, row_of};
+use crate::objects::row_of;
+use crate::secrets::Secrets;
 use crate::sso;
 
 const PROVIDERS_MAX: usize = 16;

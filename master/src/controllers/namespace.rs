@@ -14,11 +14,11 @@ use serde_json::json;
 
 use super::secret::remove_values;
 use super::user_group::members_of;
-use super::volume::order_deletion;
 use super::{Completion, Controller, Later, ObjectError, Transaction};
 use crate::objects::Objects;
 use crate::secrets::Secrets;
 use crate::volumes::csi;
+use crate::volumes::lifecycle::order_deletion;
 
 /// The most namespaces.
 const NAMESPACES_MAX: usize = 10_000;

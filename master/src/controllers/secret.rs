@@ -10,7 +10,8 @@ use meros_secrets::VALUE_BYTES_MAX;
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::secrets::{Secrets, row_of};
+use crate::objects::row_of;
+use crate::secrets::Secrets;
 use crate::volumes::csi;
 
 /// So many versions are kept without a claim.

@@ -3,13 +3,14 @@
 //! Messages that the core keeps encoded are decoded only here. They were checked when received, so
 //! one that can't be decoded is a bug and is shown empty.
 
+use std::time::Duration;
+
+use meros_master_core::registry::Unavailability;
 use meros_master_core::{AgentSpec, GeneratedStatus, InverseOffer, Offer, OperationStatus, Status};
 use meros_proto::resources::ReservationFormat;
 use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_proto::wire::Wire;
-
-use crate::api::maintenance::unavailability;
 
 /// The attribute of an offer that names the demand for which its resources were held.
 const HELD_FOR: &str = "meros_demand";
@@ -127,5 +128,16 @@ fn agent_url(agent: &AgentSpec) -> v1::Url {
         }),
         path: Some(format!("/{process}")),
         ..Default::default()
+    }
+}
+
+/// A machine's maintenance window as it appears in offers.
+pub(crate) fn unavailability(when: Unavailability) -> v1::Unavailability {
+    let nanoseconds = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
+    v1::Unavailability {
+        start: Some(time_info(when.start)),
+        duration: when
+            .duration
+            .map(|span| v1::DurationInfo { nanoseconds: Some(nanoseconds(span)) }),
     }
 }

@@ -39,7 +39,7 @@ impl<'a> Viewer<'a> {
 
     /// A framework's own description, without the roles of other namespaces.
     pub(crate) fn framework_info(&self, framework: &FrameworkSpec) -> v1::FrameworkInfo {
-        let mut info: v1::FrameworkInfo = crate::api::convert::kept(&framework.raw);
+        let mut info: v1::FrameworkInfo = crate::convert::kept(&framework.raw);
         info.roles.retain(|role| self.knows_role(role));
         info
     }
