@@ -5,7 +5,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::thread::JoinHandle;
 
 use meros_access::Guard;
@@ -16,7 +15,7 @@ use meros_runtime::client::role::RoleClient;
 use meros_runtime::clock::Clock;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 use tracing::{info, warn};
@@ -25,20 +24,21 @@ use crate::agents::AgentLinkService;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::{ViewSource, Views};
 use crate::api::{self, Api};
-use crate::backup::scheduled::{self, Turns};
+use crate::backup::scheduled::Backups;
 use crate::config::Config;
 use crate::connections::Connections;
-use crate::front::Directory;
+use crate::directory::Directory;
 use crate::gateway::{self, Gateways};
 use crate::limits::RateLimit;
-use crate::log::raft::{LeaderLog, Node, RaftStatus, Registry};
+use crate::log::raft::{LeaderLog, Membership, Node, RaftStatus, Registry};
 use crate::metrics::Counters;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::{self, Networks};
 use crate::secrets::Secrets;
 use crate::server::{AgentHandler, Handlers};
-use crate::services::{Feed, Hub, Reports};
+use crate::services::{self, Hub};
 use crate::store::StoreHandle;
+use crate::term::{Lease, Term};
 use crate::usage::{self, Usage};
 use crate::whitelist::Whitelist;
 use crate::{trust, volumes};
@@ -47,13 +47,11 @@ use crate::{trust, volumes};
 const LINK_MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) struct Leadership {
-    term: u64,
+    number: u64,
+    term: Arc<Term>,
     runner: Runner<Input>,
-    connections: Arc<Connections>,
     rendering: JoinHandle<()>,
     usage: Arc<Usage>,
-    tasks: TaskTracker,
-    stopping: CancellationToken,
 }
 
 /// Why a leadership ended without [`Leadership::stop`].
@@ -65,7 +63,7 @@ pub(crate) enum EndReason {
 }
 
 impl Leadership {
-    /// Starts to lead in `term`. Also returns the handlers that the port uses from now on.
+    /// Starts to lead in the term `number` of Raft. Also returns the handlers that the port uses from now on.
     ///
     /// # Errors
     /// The operating system refused a thread.
@@ -75,7 +73,7 @@ impl Leadership {
         port: u16,
         node: Node<Registry>,
         (store, endpoints, secrets): (StoreHandle, Hub, Arc<Secrets>),
-        term: u64,
+        number: u64,
     ) -> io::Result<(Self, Handlers)> {
         let registry = node.read_state(|registry| registry.state().clone())?;
         let has_trust = registry.trust().is_some();
@@ -90,108 +88,35 @@ impl Leadership {
         let core_config = core_config(id, registry_version, config);
         let core = Master::new(now, core_config, seed, registry);
         let performing = Arc::clone(&connections);
-        let log = LeaderLog::new(node.clone(), term);
+        let log = LeaderLog::new(node.clone(), number);
         let runner = Runner::spawn("master", core, Bounds::default(), log, move |effect| {
             performing.perform(effect);
         })?;
-
-        let gateways = Gateways::new(Arc::clone(&secrets), connections.changes.clone());
-        let routing = Arc::clone(&gateways).run(endpoints.clone(), node.membership());
-        let (views, rendering) = Views::start(ViewSource {
-            masters: node.clone(),
-            store_usage: store.usage(),
-            gateways: Arc::clone(&gateways),
-            objects: secrets.objects().clone(),
+        let term = Arc::new(Term {
+            identity,
             inbox: runner.inbox(),
-            connections: Arc::clone(&connections),
-            identity: Arc::clone(&identity),
-            guard: guard.clone(),
-            counters: Arc::clone(&counters),
-            metrics: runner.metrics(),
-            state_bytes: AtomicUsize::new(0),
-        })?;
-        let tasks = TaskTracker::new();
-        let usage = Usage::new(config);
-        let (readiness, reports) = Reports::new(endpoints.clone());
-        let feed = Feed {
-            hub: endpoints.clone(),
-            inbox: runner.inbox(),
-            connections: Arc::clone(&connections),
-            address: identity.address,
-            membership: node.membership(),
-        };
-        let (objects, first_pool) = (secrets.objects().clone(), config.network_pool.clone());
-        let (networks, leading_networks) = Networks::new(objects, node.clone(), term, first_pool);
-        let members = networks::service(Arc::clone(&networks), guard.clone());
-        let api = Arc::new(Api {
-            identity: Arc::clone(&identity),
-            inbox: runner.inbox(),
-            connections: Arc::clone(&connections),
+            connections,
             directory: Directory::new(guard.clone(), config.listen.ip().is_loopback()),
             guard,
-            subscriptions: Subscriptions::default(),
             counters,
-            views,
-            pattern_limits: config.pattern_limits,
             roles: RoleClient::new(node.identities()),
             masters: node,
             store,
-            endpoints,
-            readiness,
-            gateways,
-            networks,
-            namespaces: NamespaceFeed::new(secrets.objects().clone(), runner.inbox()),
-            secrets,
-            usage: Arc::clone(&usage),
-            backup_turns: Turns::default(),
-            tasks: tasks.clone(),
+            objects: secrets.objects().clone(),
+            tasks: TaskTracker::new(),
+            lease: Lease::new(number),
         });
-        api.secrets.lead(&api);
-        let (volumes, tending_volumes) = volumes::service(Arc::clone(&api));
-        let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api)))
-            .max_decoding_message_size(LINK_MESSAGE_BYTES_MAX);
-        let stopping = CancellationToken::new();
-        tasks.spawn(stopping.clone().run_until_cancelled_owned(feed.run(reports)));
-        tasks.spawn(stopping.clone().run_until_cancelled_owned(Arc::clone(&api.namespaces).run()));
-        tasks.spawn(stopping.clone().run_until_cancelled_owned(leading_networks));
-        tasks.spawn(stopping.clone().run_until_cancelled_owned(routing));
-        tasks.spawn(stopping.clone().run_until_cancelled_owned(tending_volumes));
-        let backing_up = scheduled::start_runs(Arc::clone(&api));
-        tasks.spawn(stopping.clone().run_until_cancelled_owned(backing_up));
-        tasks.spawn(stopping.clone().run_until_cancelled_owned(usage::run(Arc::clone(&api))));
+
+        let (api, services, rendering) =
+            start_features(config, &term, &runner, endpoints, secrets)?;
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
             // Before the first agent can register. Fails only if the core has ended, which `ended`
             // reports.
             let _ = whitelist.read().await;
-            let stopped = stopping.clone();
-            tasks.spawn(async move { stopped.run_until_cancelled(whitelist.watch()).await });
+            term.spawn(whitelist.watch());
         }
-        let (inbox, stopped) = (runner.inbox(), stopping.clone());
-        let changes = connections.changes.clone();
-        // A master's role depends on the store's group too, where it gets its vote last.
-        let mut store_members = api.store.node().membership();
-        let (mut active, pages) = (api.masters.active_members()?, changes.clone());
-        tasks.spawn(stopping.clone().run_until_cancelled_owned(async move {
-            loop {
-                tokio::select! {
-                    Ok(()) = store_members.changed() => pages.notify(),
-                    Ok(()) = active.changed() => pages.notify(),
-                    else => break,
-                }
-            }
-        }));
-        // The core creates the cluster, or raises its version, at its first input. Objects wait for that.
-        membership.mark_changed();
-        let following_membership = async move {
-            while membership.changed().await.is_ok() {
-                changes.notify();
-                let version = membership.borrow_and_update().registry_version;
-                // Fails only if the core has ended, which `ended` reports.
-                let _ = inbox.send(Input::MastersSupport { version }).await;
-            }
-        };
-        tasks.spawn(async move { stopped.run_until_cancelled(following_membership).await });
+        follow_masters(&term, membership)?;
         if config.init && !has_trust {
             let order = TrustOrder::Establish(trust::create_authority());
             // Refused while an older master is a member. Retried at the next start.
@@ -201,17 +126,15 @@ impl Leadership {
                 warn!(%why, "hosts can't join yet");
             }
         }
-        info!(id = %identity.id, term, "this master leads");
-        let routes = Routes::new(links).add_service(members).add_service(volumes);
-        let routes = routes.add_service(gateway::service(Arc::clone(&api)));
-        let routes = usage::add_services(routes, &api).prepare();
-        let handlers = Handlers { http: api::filter(api), agents: AgentHandler::Local(routes) };
-        Ok((Self { term, runner, connections, rendering, usage, tasks, stopping }, handlers))
+        info!(id = %term.identity.id, term = number, "this master leads");
+        let usage = Arc::clone(&api.usage);
+        let handlers = Handlers { http: api::filter(api), agents: AgentHandler::Local(services) };
+        Ok((Self { number, term, runner, rendering, usage }, handlers))
     }
 
     /// Whether this leadership is for the term in `status`.
     pub(crate) fn matches_status(&self, status: &RaftStatus) -> bool {
-        *status == RaftStatus::Leading { term: self.term }
+        *status == RaftStatus::Leading { term: self.number }
     }
 
     /// Waits until the leadership fails. Must not be called again after that.
@@ -220,7 +143,7 @@ impl Leadership {
             ended = self.runner.ended() => {
                 EndReason::Core(ended.err().unwrap_or_else(|| io::Error::other("the core has stopped")))
             }
-            reason = self.connections.stop_requested() => EndReason::GaveUp(reason),
+            reason = self.term.connections.stop_requested() => EndReason::GaveUp(reason),
         }
     }
 
@@ -232,9 +155,7 @@ impl Leadership {
     pub(crate) async fn stop(self) -> (io::Result<()>, JoinHandle<()>) {
         // The core first: otherwise it would see closed streams as disconnected frameworks.
         let ended = self.runner.stop().await;
-        self.connections.close_all();
-        self.stopping.cancel();
-        self.tasks.close();
+        self.term.end();
         self.usage.save().await;
         (ended, self.rendering)
     }
@@ -242,10 +163,74 @@ impl Leadership {
     /// Closes all connections at once, because another master leads and this one must not send
     /// anything more. The core has ended, or ends when it next tries to commit.
     pub(crate) fn abandon(self) {
-        self.connections.close_all();
-        self.stopping.cancel();
-        self.tasks.close();
+        self.term.end();
     }
+}
+
+/// Returns what answers HTTP and gRPC, and the rendering thread.
+fn start_features(
+    config: &Config,
+    term: &Arc<Term>,
+    runner: &Runner<Input>,
+    endpoints: Hub,
+    secrets: Arc<Secrets>,
+) -> io::Result<(Arc<Api>, Routes, JoinHandle<()>)> {
+    let gateways = Gateways::new(Arc::clone(&secrets), term.connections.changes.clone());
+    let source = ViewSource::new(term, Arc::clone(&gateways), runner.metrics());
+    let (views, rendering) = Views::start(source)?;
+    Arc::clone(&gateways).start(term, endpoints.clone());
+    let api = Arc::new(Api {
+        term: Arc::clone(term),
+        subscriptions: Subscriptions::default(),
+        views,
+        pattern_limits: config.pattern_limits,
+        usage: Usage::new(config.usage_interval, config.enforce_quotas, &config.work_dir),
+        readiness: services::start_feed(term, endpoints.clone()),
+        endpoints,
+        gateways: Arc::clone(&gateways),
+        secrets: Arc::clone(&secrets),
+        namespaces: NamespaceFeed::new(term.objects.clone(), runner.inbox()),
+        networks: Networks::start(term, config.network_pool.clone()),
+        backups: Backups::start(term, Arc::clone(&secrets)),
+    });
+    secrets.lead(Arc::<Api>::downgrade(&api));
+    term.spawn(Arc::clone(&api.namespaces).run());
+    let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api)))
+        .max_decoding_message_size(LINK_MESSAGE_BYTES_MAX);
+    let services = Routes::new(links)
+        .add_service(networks::service(Arc::clone(&api.networks)))
+        .add_service(volumes::start(term, secrets))
+        .add_service(gateway::service(Arc::clone(term), gateways, Arc::clone(&api.usage)));
+    let services = usage::start(term, &api.usage, services).prepare();
+    Ok((api, services, rendering))
+}
+
+/// Tells the pages and the core when the masters change.
+fn follow_masters(term: &Term, mut membership: watch::Receiver<Membership>) -> io::Result<()> {
+    let (inbox, changes) = (term.inbox.clone(), term.connections.changes.clone());
+    // A master's role depends on the store's group too, where it gets its vote last.
+    let mut store_members = term.store.node().membership();
+    let (mut active, pages) = (term.masters.active_members()?, changes.clone());
+    term.spawn(async move {
+        loop {
+            tokio::select! {
+                Ok(()) = store_members.changed() => pages.notify(),
+                Ok(()) = active.changed() => pages.notify(),
+                else => break,
+            }
+        }
+    });
+    // The core creates the cluster, or raises its version, at its first input. Objects wait for that.
+    membership.mark_changed();
+    term.spawn(async move {
+        while membership.changed().await.is_ok() {
+            changes.notify();
+            let version = membership.borrow_and_update().registry_version;
+            // Fails only if the core has ended, which `ended` reports.
+            let _ = inbox.send(Input::MastersSupport { version }).await;
+        }
+    });
+    Ok(())
 }
 
 /// Names every field, so that the compiler reports a flag that isn't passed on.

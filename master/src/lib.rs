@@ -51,13 +51,17 @@ mod volumes;
 mod callers;
 mod controllers;
 mod convert;
+mod directory;
 mod low_priority;
 mod metrics;
 mod object_routes;
+mod object_users;
+mod own_calls;
 mod paths;
 mod request;
 mod respond;
 mod standalone_log;
+mod term;
 mod viewer;
 
 pub mod services;

@@ -49,6 +49,8 @@ pub(crate) mod context;
 
 #[cfg(test)]
 mod malformed_calls;
+#[cfg(test)]
+mod test_term;
 
 pub(crate) use context::Api;
 pub(crate) use pages::menu;

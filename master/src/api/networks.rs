@@ -27,12 +27,12 @@ pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Re
     let is_why = path == "/networks/why";
     let is_summary = !is_why && request.query.flag("summary", false);
     if is_why {
-        api.objects().catch_up().await?;
+        api.objects.catch_up().await?;
     }
     let picture = api.networks.read(move |leader| Picture::of(leader, is_summary)).await;
     let mut picture = picture.map_err(|it| unavailable(it.message()))?;
     picture.hide_from(api, &request.caller);
-    let is_encrypted = api.objects().read(|it| it.table.encrypts_networks());
+    let is_encrypted = api.objects.read(|it| it.table.encrypts_networks());
     let text = match is_why {
         true => why_network::answer(api, picture, &request).await?.to_string(),
         false => {

@@ -194,7 +194,7 @@ mod tests {
     use meros_runtime::inbox::Bounds;
     use meros_runtime::runner::Runner;
 
-    use crate::api::context::tests::{BlockedCore, NoDisk, api};
+    use crate::api::test_term::{BlockedCore, NoDisk, api};
 
     fn stream(ahead: usize) -> (OperatorStream, mpsc::Receiver<Bytes>) {
         let (body, bytes) = mpsc::channel(ahead);

@@ -65,7 +65,9 @@ async fn answer_other(api: Arc<Api>, request: Request) -> Response {
         path @ ("/auth/whoami" | "/auth/can-i") => {
             super::auth::answer(&api, path, &request).unwrap_or_else(Rejection::into_response)
         }
-        path if scheduled::PATHS.contains(&path) => scheduled::answer(&api, path, request).await,
+        path if scheduled::PATHS.contains(&path) => {
+            scheduled::answer(&api.backups, path, request).await
+        }
         "/gateways" => super::gateways::answer(api, request).await,
         "/services" => services::answer(&api, request).await,
         path @ ("/networks" | "/networks/why") => {
@@ -83,7 +85,9 @@ async fn answer_other(api: Arc<Api>, request: Request) -> Response {
         | "/masters/upgrade"
         | "/masters/finalize"
         | "/masters/backup") => masters::answer(&api, path, request).await,
-        path if usage::PATHS.contains(&path) => usage::answer(api, path, request).await,
+        path if usage::PATHS.contains(&path) => {
+            usage::answer(Arc::clone(&api.term), Arc::clone(&api.usage), path, request).await
+        }
         "/logging/toggle" => logging::toggle(&api.guard, &request),
         "/weights" if !is_read(&request.method) => weights::update(&api, request).await,
         path @ ("/maintenance/schedule"

@@ -17,11 +17,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::api::legacy::{self, View};
 use crate::connections::Connections;
+use crate::gateway::Gateways;
 use crate::identity::Identity;
 use crate::log::raft::{Node, Registry};
 use crate::low_priority::lower_priority;
 use crate::metrics::Counters;
 use crate::respond::Rendered;
+use crate::term::Term;
 
 /// Requests that may wait while a batch is rendered.
 const QUEUE_MAX: usize = 1_024;
@@ -50,7 +52,7 @@ pub(crate) struct Views {
 pub(crate) struct ViewSource {
     pub(crate) masters: Node<Registry>,
     pub(crate) store_usage: watch::Receiver<meros_master_store::Usage>,
-    pub(crate) gateways: Arc<crate::gateway::Gateways>,
+    pub(crate) gateways: Arc<Gateways>,
     pub(crate) objects: crate::objects::Objects,
     pub(crate) inbox: Inbox<Input>,
     pub(crate) connections: Arc<Connections>,
@@ -60,6 +62,24 @@ pub(crate) struct ViewSource {
     pub(crate) metrics: Arc<RunnerMetrics>,
     /// The size of the last `/state`, to allocate the next one.
     pub(crate) state_bytes: AtomicUsize,
+}
+
+impl ViewSource {
+    pub(crate) fn new(term: &Term, gateways: Arc<Gateways>, metrics: Arc<RunnerMetrics>) -> Self {
+        Self {
+            masters: term.masters.clone(),
+            store_usage: term.store.usage(),
+            gateways,
+            objects: term.objects.clone(),
+            inbox: term.inbox.clone(),
+            connections: Arc::clone(&term.connections),
+            identity: Arc::clone(&term.identity),
+            guard: term.guard.clone(),
+            counters: Arc::clone(&term.counters),
+            metrics,
+            state_bytes: AtomicUsize::new(0),
+        }
+    }
 }
 
 impl Views {

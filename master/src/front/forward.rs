@@ -17,10 +17,10 @@ use meros_web::front::MENU_HEADER;
 use tokio::time::{sleep, timeout};
 use warp::reply::Response;
 
-use super::directory::Route;
 use super::relay::{self, unreachable};
 use super::{Destination, Target, is_ping};
 use crate::api::{Api, menu};
+use crate::directory::Route;
 use crate::log::raft::LeaderAddress;
 use crate::request::Request;
 use crate::respond;
@@ -112,20 +112,6 @@ pub(crate) fn ask_framework(
     Some(api.roles.send(&peer, &address, sent))
 }
 
-/// The same in the master's own name, with the right to read.
-pub(crate) async fn ask_as_master(api: &Api, name: &str, path: &str) -> Option<Answer> {
-    let Route { peer, address, audience } = api.directory.framework(name)?;
-    let mut sent = http::Request::get(path).body(role::whole("")).ok()?;
-    let viewer = meros_access::Subject {
-        grants: vec!["cluster-viewer".to_owned()],
-        ..meros_access::Subject::key_holder()
-    };
-    let assertion = api.guard.assertion(audience, &viewer.into_caller(None));
-    sent.headers_mut()
-        .extend(assertion.and_then(|it| Some((header::AUTHORIZATION, it.try_into().ok()?))));
-    api.roles.send(&peer, &address, sent).await.ok()
-}
-
 /// Sends `sent` to an agent for the caller of `request`.
 pub(crate) async fn ask_agent(
     api: &Api,
@@ -138,23 +124,6 @@ pub(crate) async fn ask_agent(
     sent.headers_mut().extend(authorization.map(|it| (header::AUTHORIZATION, it)));
     let answer = api.roles.send(&peer, &address, sent).await;
     answer.map_err(|why| format!("The master can't reach the agent at {address}: {why}"))
-}
-
-/// Sends an agent an order in the master's own name, with all rights.
-pub(crate) async fn post_to_agent(
-    api: &Api,
-    id: &str,
-    path: &str,
-    body: String,
-) -> Result<Answer, String> {
-    let Route { peer, address, audience } = api.directory.agent(api, id).await?;
-    let mut sent = http::Request::post(path);
-    let master = meros_access::Subject::key_holder().into_caller(None);
-    if let Some(assertion) = api.guard.assertion(audience, &master) {
-        sent = sent.header(header::AUTHORIZATION, assertion);
-    }
-    let sent = sent.body(role::whole(body)).map_err(|it| it.to_string())?;
-    api.roles.send(&peer, &address, sent).await.map_err(|it| it.to_string())
 }
 
 async fn to_agent(api: &Api, id: &str, target: &Target, mut request: Request) -> Response {

@@ -3,10 +3,7 @@
 use meros_runtime::http::percent_decoded;
 use meros_web::Changes;
 
-/// The default names of the two frameworks. Only these have the usual paths and the cluster's pages: with any
-/// other choice, the order in which frameworks subscribe would decide which one gets a change.
-pub(crate) const MARATHON: &str = "marathon";
-pub(crate) const BATCH: &str = "batch";
+use crate::directory::{BATCH, MARATHON};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Destination {

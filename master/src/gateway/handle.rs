@@ -18,9 +18,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{acme, certificates, routed_tasks, sources};
-use crate::log::raft::Membership;
 use crate::secrets::Secrets;
 use crate::services::Hub;
+use crate::term::Term;
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -44,13 +44,10 @@ impl Gateways {
     }
 
     /// Keeps it current while this master leads. Call it before the endpoint table's feed starts.
-    pub(crate) fn run(
-        self: Arc<Self>,
-        hub: Hub,
-        membership: watch::Receiver<Membership>,
-    ) -> impl Future<Output = ()> {
+    pub(crate) fn start(self: Arc<Self>, term: &Term, hub: Hub) {
+        let membership = term.masters.membership();
         let derived = hub.next_derivation();
-        async move {
+        term.spawn(async move {
             let objects = self.secrets.objects();
             objects.until_supported().await;
             // Otherwise gateways would lose what the last leader has sent them.
@@ -65,7 +62,7 @@ impl Gateways {
             tasks.spawn(routed_tasks::distribute(Arc::clone(&self)));
             tasks.spawn(acme::keep_certificates(self));
             while tasks.join_next().await.is_some() {}
-        }
+        });
     }
 
     pub(crate) fn snapshot(&self) -> Snapshot {

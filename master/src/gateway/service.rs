@@ -17,8 +17,9 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
 use super::Gateways;
-use crate::api::Api;
 use crate::callers::{admits_agent, is_private};
+use crate::term::Term;
+use crate::usage::Usage;
 
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// A gateway reports every second, and is dropped after this time without a report.
@@ -33,16 +34,26 @@ const JOIN_REQUIRED: &str = "the gateways of this cluster have certificates: sta
 const LOOPBACK_REQUIRED: &str = "gateways get private keys, so they need a cluster with certificates (meros master \
     --init), or must connect to 127.0.0.1 with the right to register agents";
 
-pub(crate) struct GatewayService(Arc<Api>);
+#[derive(Clone)]
+pub(crate) struct GatewayService {
+    term: Arc<Term>,
+    gateways: Arc<Gateways>,
+    usage: Arc<Usage>,
+}
 
 /// One gateway's stream. Dropping it removes the gateway.
 struct Link {
-    api: Arc<Api>,
+    service: GatewayService,
     id: GatewayId,
 }
 
-pub(crate) fn service(api: Arc<Api>) -> GatewayLinkServer<GatewayService> {
-    GatewayLinkServer::new(GatewayService(api)).max_decoding_message_size(REPORT_BYTES_MAX)
+pub(crate) fn service(
+    term: Arc<Term>,
+    gateways: Arc<Gateways>,
+    usage: Arc<Usage>,
+) -> GatewayLinkServer<GatewayService> {
+    GatewayLinkServer::new(GatewayService { term, gateways, usage })
+        .max_decoding_message_size(REPORT_BYTES_MAX)
 }
 
 #[tonic::async_trait]
@@ -53,20 +64,20 @@ impl GatewayLink for GatewayService {
         &self,
         request: Request<Streaming<Report>>,
     ) -> Result<Response<Self::FollowStream>, Status> {
-        let (api, (_, extensions, mut reports)) = (&self.0, request.into_parts());
+        let (_, extensions, mut reports) = request.into_parts();
         self.admit(extensions.get().ok_or_else(|| Status::internal("unknown connection"))?)?;
         let mut first = next_report(&mut reports).await.unwrap_or_default();
         let hello = first.hello.take().filter(|it| it.encoded_len() <= HELLO_BYTES_MAX);
         let hello = hello
             .ok_or_else(|| Status::invalid_argument("the first report needs a short hello"))?;
-        api.networks.confirm_leadership().await?;
+        self.term.confirm_leadership().await?;
         info!(hostname = ?hello.hostname, "a gateway connected");
-        let id = api.gateways.routing().add_gateway(hello).map_err(Status::resource_exhausted)?;
-        let link = Link { api: Arc::clone(api), id };
+        let id = self.gateways.routing().add_gateway(hello).map_err(Status::resource_exhausted)?;
+        let link = Link { service: self.clone(), id };
         link.take(first);
         // In a task of its own, since the stream isn't polled while the gateway doesn't read.
         let reading = AbortOnDropHandle::new(tokio::spawn(link.read(reports)));
-        let updates = stream::unfold(Arc::clone(&api.gateways), move |gateways| async move {
+        let updates = stream::unfold(Arc::clone(&self.gateways), move |gateways| async move {
             Some((Ok(next_update(&gateways, id).await?), gateways))
         });
         Ok(Response::new(Box::pin(updates.take_until(reading))))
@@ -77,8 +88,8 @@ impl GatewayService {
     fn admit(&self, connection: &Connection) -> Result<(), Status> {
         match connection.party {
             Some(Party::Gateway | Party::Master) => Ok(()),
-            None if self.0.masters.identities().borrow().is_none() => {
-                let may = is_private(connection) && admits_agent(&self.0.guard, connection);
+            None if self.term.masters.identities().borrow().is_none() => {
+                let may = is_private(connection) && admits_agent(&self.term.guard, connection);
                 may.then_some(()).ok_or_else(|| Status::permission_denied(LOOPBACK_REQUIRED))
             }
             _ => Err(Status::unauthenticated(JOIN_REQUIRED)),
@@ -96,13 +107,13 @@ impl Link {
         };
         tokio::select! {
             () = reading => {}
-            () = self.api.networks.ended() => {}
+            () = self.service.term.ended() => {}
         }
     }
 
     fn take(&self, Report { applied, state, traffic, finishing, hello: _ }: Report) {
-        self.api.usage.report_traffic(self.id, traffic);
-        let (gateways, has_state) = (&self.api.gateways, state.is_some());
+        self.service.usage.report_traffic(self.id, traffic);
+        let (gateways, has_state) = (&self.service.gateways, state.is_some());
         gateways.routing().report(self.id, applied, state.map(bounded));
         gateways.routing().report_finishing(self.id, applied, finishing);
         gateways.reported.send_replace(());
@@ -114,8 +125,8 @@ impl Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.api.usage.end_gateway(self.id);
-        let gateways = &self.api.gateways;
+        self.service.usage.end_gateway(self.id);
+        let gateways = &self.service.gateways;
         gateways.routing().remove_gateway(self.id);
         gateways.reported.send_replace(());
         gateways.announce();

@@ -5,23 +5,24 @@ use std::time::Duration;
 use http_body_util::{BodyExt as _, Limited};
 use serde_json::Value;
 
-use crate::api::Api;
-use crate::front::{BATCH, MARATHON, ask_as_master};
+use crate::directory::{BATCH, MARATHON};
+use crate::own_calls::ask_as_master;
+use crate::term::Term;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A longer answer is taken for one with apps.
 const ANSWER_BYTES: usize = 1 << 20;
 
 /// Describes an app, a pod or a job that would belong to the namespace `name`.
-pub(crate) async fn definition(api: &Api, name: &str) -> Option<String> {
+pub(crate) async fn definition(term: &Term, name: &str) -> Option<String> {
     let group = format!("/v2/groups/{name}?embed=group.groups&embed=group.apps&embed=group.pods");
     let (app, job) = (format!("/v2/apps/{name}"), format!("/v1/batch/jobs/{name}"));
     let next_job = format!("/v1/batch/jobs?limit=1&after={name}.");
     let (group, app, job, next_job) = tokio::join!(
-        get(api, MARATHON, &group),
-        get(api, MARATHON, &app),
-        get(api, BATCH, &job),
-        get(api, BATCH, &next_job)
+        get(term, MARATHON, &group),
+        get(term, MARATHON, &app),
+        get(term, BATCH, &job),
+        get(term, BATCH, &next_job)
     );
     let is_own =
         |page: &Value| page["jobs"][0]["id"].as_str().map(meros_namespaces::of_name) == Some(name);
@@ -40,10 +41,10 @@ fn has_apps(group: &Value) -> bool {
 }
 
 /// `None` unless it is found. Null if its body can't be read.
-async fn get(api: &Api, framework: &str, path: &str) -> Option<Value> {
+async fn get(term: &Term, framework: &str, path: &str) -> Option<Value> {
     let exchange = async {
         let answer =
-            ask_as_master(api, framework, path).await.filter(|it| it.status().is_success())?;
+            ask_as_master(term, framework, path).await.filter(|it| it.status().is_success())?;
         let body = Limited::new(answer.into_body(), ANSWER_BYTES).collect().await.ok();
         Some(body.and_then(|it| serde_json::from_slice(&it.to_bytes()).ok()).unwrap_or_default())
     };

@@ -7,13 +7,12 @@ use std::time::{Duration, Instant};
 use meros_networks::leader::{HostId, Leader};
 use meros_objects::kinds::network_pool::NetworkPool;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
-use tokio::sync::{Mutex, Notify, broadcast, mpsc, oneshot};
+use tokio::sync::{Notify, broadcast, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::{mirror, subnets};
-use crate::log::raft::{Node, Registry};
-use crate::objects::Objects;
+use crate::term::{Term, deposed};
 
 const ORDERS_MAX: usize = 1_024;
 /// How long a read waits, for example for a new leader to load the objects.
@@ -30,40 +29,32 @@ pub(super) struct State {
 
 pub(crate) struct Networks {
     orders: mpsc::Sender<Order>,
-    pub(super) objects: Objects,
-    pub(super) masters: Node<Registry>,
+    pub(super) term: Arc<Term>,
     /// Subnets are wanted, or pools or agents have changed.
     pub(super) review: Notify,
     pub(super) since: Instant,
-    term: u64,
-    /// Only one caller takes a thread to wait for the lease.
-    lease_turn: Mutex<()>,
 }
 
 impl Networks {
-    /// The future does the work, and never completes. `first_pool` is created if there is none.
-    pub(crate) fn new(
-        objects: Objects,
-        masters: Node<Registry>,
-        term: u64,
-        mut first_pool: Option<NetworkPool>,
-    ) -> (Arc<Self>, impl Future<Output = ()>) {
+    /// `first_pool` is created if there is none.
+    pub(crate) fn start(term: &Arc<Term>, mut first_pool: Option<NetworkPool>) -> Arc<Self> {
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
-        let (review, lease_turn, since) = (Notify::new(), Mutex::new(()), Instant::now());
-        let networks = Arc::new(Self { orders, objects, masters, review, since, term, lease_turn });
+        let (review, since) = (Notify::new(), Instant::now());
+        let networks = Arc::new(Self { orders, term: Arc::clone(term), review, since });
         let own = Arc::clone(&networks);
-        (networks, async move {
+        term.spawn(async move {
             // While masters of earlier releases are members there are no objects, and nothing to wait for.
-            if own.objects.check_cluster_version().await.is_ok() {
+            if own.term.objects.check_cluster_version().await.is_ok() {
                 // Without the subnets of the last leader, running members would be refused.
-                while own.objects.catch_up().await.is_err() {
+                while own.term.objects.catch_up().await.is_err() {
                     sleep(RETRY_PAUSE).await;
                 }
-                subnets::create_first_pool(&own.objects, first_pool.take()).await;
+                subnets::create_first_pool(&own.term.objects, first_pool.take()).await;
             }
-            let after_upgrade = subnets::create_first_pool(&own.objects, first_pool);
+            let after_upgrade = subnets::create_first_pool(&own.term.objects, first_pool);
             tokio::join!(own.run(inbox), subnets::run(&own), after_upgrade);
-        })
+        });
+        networks
     }
 
     /// Reads the state. It has all objects that this master had before the call.
@@ -85,26 +76,10 @@ impl Networks {
         answer.await.map_err(|_| deposed())
     }
 
-    /// Waits until no other master can have led so far.
-    pub(crate) async fn confirm_leadership(&self) -> Result<(), Status> {
-        if self.masters.holds_lease(self.term) {
-            return Ok(());
-        }
-        let _turn = self.lease_turn.lock().await;
-        let (masters, term) = (self.masters.clone(), self.term);
-        let confirmed = tokio::task::spawn_blocking(move || masters.confirm_leadership(term)).await;
-        confirmed.ok().and_then(Result::ok).ok_or_else(deposed)
-    }
-
-    /// Completes when this leadership has ended.
-    pub(crate) async fn ended(&self) {
-        self.orders.closed().await;
-    }
-
     async fn run(&self, mut inbox: mpsc::Receiver<Order>) {
         let mut state = State { leader: Leader::default(), wakers: HashMap::new() };
         let ((), mut events) =
-            self.objects.subscribe(|it| mirror::load(&mut state.leader, &it.table));
+            self.term.objects.subscribe(|it| mirror::load(&mut state.leader, &it.table));
         let mut orders = Vec::new();
         loop {
             let first = tokio::select! {
@@ -130,7 +105,7 @@ impl Networks {
             Err(TryRecvError::Empty | TryRecvError::Closed) => None,
             event => Some(event.ok()),
         });
-        self.objects.read(|contents| {
+        self.term.objects.read(|contents| {
             for event in first.map(Result::ok).into_iter().chain(waiting) {
                 if mirror::apply(leader, &contents.table, event.as_ref()) {
                     self.review.notify_one();
@@ -138,8 +113,4 @@ impl Networks {
             }
         });
     }
-}
-
-pub(super) fn deposed() -> Status {
-    Status::unavailable("this master leads no more")
 }

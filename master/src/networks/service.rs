@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
-use meros_access::Guard;
 use meros_networks::leader::{Leader, Rejected, Stream};
 use meros_proto::networks::networks_server::{self, NetworksServer};
 use meros_proto::networks::{Report, Update};
@@ -18,9 +17,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::hub::{Networks, State, deposed};
+use super::hub::{Networks, State};
 use super::subnets::adopt;
-use crate::callers::{admits_agent, authenticate, is_known};
+use crate::callers::{authenticate, is_known};
+use crate::term::deposed;
 
 const REPORT_BYTES_MAX: usize = 16 << 20;
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,12 +29,10 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 pub(crate) struct NetworkService {
     networks: Arc<Networks>,
-    guard: Guard,
 }
 
-pub(crate) fn service(networks: Arc<Networks>, guard: Guard) -> NetworksServer<NetworkService> {
-    NetworksServer::new(NetworkService { networks, guard })
-        .max_decoding_message_size(REPORT_BYTES_MAX)
+pub(crate) fn service(networks: Arc<Networks>) -> NetworksServer<NetworkService> {
+    NetworksServer::new(NetworkService { networks }).max_decoding_message_size(REPORT_BYTES_MAX)
 }
 
 #[tonic::async_trait]
@@ -46,11 +44,7 @@ impl networks_server::Networks for NetworkService {
         request: Request<Streaming<Report>>,
     ) -> Result<Response<Self::JoinStream>, Status> {
         let (_, extensions, reports) = request.into_parts();
-        let connection =
-            extensions.get::<Connection>().ok_or_else(|| Status::internal("unknown connection"))?;
-        if !admits_agent(&self.guard, connection) {
-            return Err(Status::permission_denied("not permitted to act as an agent"));
-        }
+        let connection = self.networks.term.admit_agent(&extensions)?;
         let (networks, connection) = (Arc::clone(&self.networks), connection.clone());
         let (joined, first) = tokio::sync::oneshot::channel();
         let (ended, waker) = (CancellationToken::new(), Arc::new(Notify::new()));
@@ -115,7 +109,7 @@ impl Session {
         let first = timeout(FIRST_REPORT_TIMEOUT, reports.message()).await.unwrap_or(Ok(None))?;
         let first = first.ok_or_else(|| Status::invalid_argument("there was no first report"))?;
         let host = first.host.clone();
-        authenticate(&self.networks.masters, connection, &host)?;
+        authenticate(&self.networks.term.masters, connection, &host)?;
         adopt(&self.networks, &first).await.map_err(|it| Status::unavailable(it.to_string()))?;
         let waker = Arc::clone(&self.waker);
         let joined = self.networks.call(move |state| {
@@ -126,7 +120,7 @@ impl Session {
         });
         let stream = joined.await?.map_err(status_of)?;
         // The search for removed agents may have run in between.
-        if !self.networks.masters.read_state(|it| is_known(it, &host)).unwrap_or(false) {
+        if !self.networks.term.masters.read_state(|it| is_known(it, &host)).unwrap_or(false) {
             self.networks.call(move |state| state.leader.remove_host(&host)).await?;
         }
         self.networks.review.notify_one();
@@ -162,6 +156,7 @@ impl Session {
             // Another master may just have created the network.
             Err(report) => {
                 self.networks
+                    .term
                     .objects
                     .catch_up()
                     .await
@@ -203,11 +198,11 @@ impl Writer {
                     break Update { acknowledged: self.acknowledged, ..Update::default() };
                 }
                 status = &mut self.reading => return Err(status.unwrap_or_else(|_| deposed())),
-                () = self.networks.ended() => return Err(deposed()),
+                () = self.networks.term.ended() => return Err(deposed()),
             }
         };
         // Its successor may have admitted members that this update lacks.
-        self.networks.confirm_leadership().await?;
+        self.networks.term.confirm_leadership().await?;
         self.acknowledged = update.acknowledged;
         Ok(update)
     }

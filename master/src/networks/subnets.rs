@@ -56,7 +56,7 @@ pub(super) async fn create_first_pool(objects: &Objects, pool: Option<NetworkPoo
 
 /// Returns only if the registry has failed.
 pub(super) async fn run(networks: &Networks) {
-    let Ok(mut departures) = networks.masters.read_state(Registry::departures) else { return };
+    let Ok(mut departures) = networks.term.masters.read_state(Registry::departures) else { return };
     let (mut has_departures, mut backoff) = (true, Backoff::new(RETRY_PAUSE * 2, PAUSE_MAX));
     loop {
         if has_departures {
@@ -89,12 +89,12 @@ pub(super) async fn adopt(networks: &Networks, first: &Report) -> Result<(), Obj
 }
 
 async fn release(networks: &Networks) -> Result<(), ObjectError> {
-    let mut removed = networks.objects.read(|it| {
+    let mut removed = networks.term.objects.read(|it| {
         let stored = it.table.list(NetworkHost::KIND.name, None);
         BTreeSet::from_iter(stored.map(|it| HostId::from(&*it.key.name)))
     });
     removed.extend(networks.call(|it| Vec::from_iter(it.leader.hosts().keys().cloned())).await?);
-    let read = networks.masters.read_state(|it| removed.retain(|id| !is_known(it, id)));
+    let read = networks.term.masters.read_state(|it| removed.retain(|id| !is_known(it, id)));
     read.map_err(|error| ObjectError::Unavailable(error.to_string()))?;
     let removed = Vec::from_iter(removed);
     // Their peers don't wait for the store.
@@ -102,7 +102,7 @@ async fn release(networks: &Networks) -> Result<(), ObjectError> {
     networks.call(move |it| shut_out.iter().for_each(|id| it.leader.remove_host(id))).await?;
     for hosts in removed.chunks(HOSTS_AT_ONCE) {
         // The registry of a deposed leader lacks the latest agents.
-        networks.confirm_leadership().await?;
+        networks.term.confirm_leadership().await?;
         change(networks, |ledger| hosts.iter().for_each(|id| ledger.release(id))).await?;
     }
     Ok(())
@@ -147,7 +147,7 @@ async fn change<T>(
     networks: &Networks,
     decide: impl Fn(&mut Ledger<'_>) -> T,
 ) -> Result<T, ObjectError> {
-    let changed = networks.objects.change(|transaction| {
+    let changed = networks.term.objects.change(|transaction| {
         let mut ledger = Ledger::new(transaction.table);
         let result = decide(&mut ledger);
         let (put, removed) = ledger.finish();

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use meros_objects::kinds::keyring::{Keyring, KeysInUse};
@@ -18,8 +18,7 @@ use super::changes::Changes;
 use super::grants::Grants;
 use super::keys::{self, Keys};
 use super::peers::Peers;
-use super::usage::Usage;
-use crate::api::Api;
+use super::usage::{FindUser, Usage};
 use crate::log::raft::{Node, Registry};
 use crate::objects::{ObjectError, Objects, row_of};
 use crate::store::ReservedRows;
@@ -75,9 +74,9 @@ impl Secrets {
         }))
     }
 
-    /// This master leads for as long as `api` exists.
-    pub(crate) fn lead(&self, api: &Arc<Api>) {
-        self.usage.lead(api);
+    /// This master leads for as long as `leader` exists.
+    pub(crate) fn lead(&self, leader: Weak<dyn FindUser>) {
+        self.usage.lead(leader);
     }
 
     /// Without certificates anybody who reaches the master could pass for an agent, or listen in.
@@ -108,7 +107,7 @@ impl Secrets {
     pub(crate) async fn ask_for_user(&self, key: &Key) -> Result<Option<String>, ObjectError> {
         Ok(match self.peers.other_leader() {
             Some(leader) => self.peers.find_user(&leader, key).await?,
-            None => self.usage.find_user(&self.objects, key.clone()).await?,
+            None => self.usage.find_user(key.clone()).await?,
         })
     }
 
@@ -191,33 +190,4 @@ impl Secrets {
 
 pub(super) fn not_stored(error: io::Error) -> ObjectError {
     ObjectError::Unavailable(format!("cannot store the keys of the secrets: {error}"))
-}
-
-#[cfg(test)]
-impl Secrets {
-    /// Without keys, and without a place for any.
-    pub(crate) async fn for_tests(
-        store: &crate::store::StoreHandle,
-        registry: &Node<Registry>,
-    ) -> Arc<Self> {
-        let identities = tokio::sync::watch::channel(None).1;
-        let rows = ReservedRows::new(store.clone(), identities.clone());
-        let (objects, _) =
-            Objects::open(rows.clone(), registry.clone()).await.expect("it is empty");
-        let (registry, address, keys_file, resolvers) =
-            (registry.clone(), String::new(), PathBuf::new(), Vec::new());
-        let is_on_loopback = true;
-        let parts = Parts {
-            plugins: Host::default(),
-            objects,
-            rows,
-            registry,
-            identities,
-            address,
-            is_on_loopback,
-            keys_file,
-            resolvers,
-        };
-        Self::open(parts).expect("there is no file")
-    }
 }

@@ -25,3 +25,4 @@ pub(crate) use handle::{Parts, Secrets};
 pub(crate) use keys::are_keys_intact;
 pub(crate) use launches::{LinkGrants, refuse, remove_grants};
 pub(crate) use peers::PeerService;
+pub(crate) use usage::FindUser;

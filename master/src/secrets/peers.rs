@@ -132,8 +132,7 @@ impl SecretPeers for PeerService {
         request: Request<SecretName>,
     ) -> Result<Response<SecretUser>, Status> {
         let SecretName { kind, namespace, name } = of_master(request)?;
-        let task_id =
-            self.0.usage.find_user(&self.0.objects, Key { kind, namespace, name }).await?;
+        let task_id = self.0.usage.find_user(Key { kind, namespace, name }).await?;
         Ok(Response::new(SecretUser { task_id }))
     }
 }

@@ -1,96 +1,30 @@
-//! Which tasks use a secret or volume. Only the leader knows, and looks when it is asked: launches keep no index.
+//! Asks this master, while it leads, what uses an object.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Mutex, Weak};
 
-use meros_master_core::{Answer, Input, Task};
-use meros_objects::kinds::namespace::Namespace;
-use meros_objects::kinds::network::Network;
-use meros_objects::kinds::network_pool::NetworkPool;
-use meros_objects::kinds::volume::Volume;
-use meros_objects::{Key, Spec};
-use meros_proto::task_state::is_terminal;
-use meros_proto::v1;
+use futures_util::future::BoxFuture;
+use meros_objects::Key;
 use meros_runtime::sync::lock;
-use meros_secrets::{places, split_grant};
 use tonic::Status;
 
-use crate::api::Api;
-use crate::convert::kept;
-use crate::objects::Objects;
+use crate::log::raft::redirect_to_leader;
 
-#[derive(Default)]
-pub(super) struct Usage(Mutex<Weak<Api>>);
-
-impl Usage {
-    pub(super) fn lead(&self, api: &Arc<Api>) {
-        *lock(&self.0) = Arc::downgrade(api);
-    }
-
-    /// The id of such a task. For a namespace, a description of what exists under its name.
-    pub(super) async fn find_user(
-        &self,
-        objects: &Objects,
-        key: Key,
-    ) -> Result<Option<String>, Status> {
-        let api = lock(&self.0).upgrade();
-        let no_leader = || Status::unavailable("no master leads at the moment");
-        let api = api.ok_or_else(no_leader)?;
-        if [Network::KIND.name, NetworkPool::KIND.name].contains(&&*key.kind) {
-            return crate::networks::user_of(&api, key).await;
-        }
-        if key.kind == crate::volumes::DEFINED_VOLUME {
-            return Ok(crate::volumes::find_definition(&api, &key).await);
-        }
-        // A namespace that is being removed goes anyway: its held name stops what is left.
-        let is_closed = || {
-            objects
-                .read(|it| it.table.rules(&key.name))
-                .is_some_and(|it| it.spec.removing && !it.spec.removed)
-        };
-        if key.kind == Namespace::KIND.name
-            && !is_closed()
-            && let Some(found) = crate::namespaces::definition(&api, &key.name).await
-        {
-            return Ok(Some(found));
-        }
-        let answer = api.ask(false, |reply| Input::View { reply }).await;
-        let Ok(Answer::View(snapshot)) = answer else { return Err(no_leader()) };
-        if let Some(agent) = snapshot.recovered_agents.first() {
-            let message =
-                format!("the agent {} has not reported its tasks to this leader yet", agent.id);
-            return Err(Status::unavailable(message));
-        }
-        let objects = objects.clone();
-        let search = move || {
-            if key.kind == Namespace::KIND.name {
-                let is_new = objects.read(|it| !it.table.has_namespace(&key.name));
-                return crate::namespaces::occupant(&snapshot, &key.name, is_new);
-            }
-            let is_in_namespace = |task: &Task| {
-                objects.read(|it| it.table.namespace_of_role(task.role.as_str()) == key.namespace)
-            };
-            let mut tasks = snapshot.frameworks.iter().flat_map(|it| it.tasks.iter());
-            let user =
-                tasks.find(|it| !is_terminal(it.state) && names(it, &key) && is_in_namespace(it));
-            user.map(|task| task.id.to_string())
-        };
-        tokio::task::spawn_blocking(search).await.map_err(|it| Status::internal(it.to_string()))
-    }
+/// Implemented where all features are known.
+pub(crate) trait FindUser: Send + Sync {
+    /// The id of a task that uses it. For a namespace, a description of what exists under its name.
+    fn find_user(&self, key: Key) -> BoxFuture<'_, Result<Option<String>, Status>>;
 }
 
-fn names(task: &Task, key: &Key) -> bool {
-    // Most tasks need not be decoded. In a reference, a dot may be a slash.
-    let part = key.name.split('.').next().unwrap_or_default().as_bytes();
-    let raw = task.info.unpack();
-    if !raw.windows(part.len().max(1)).any(|window| window == part) {
-        return false;
+#[derive(Default)]
+pub(super) struct Usage(Mutex<Option<Weak<dyn FindUser>>>);
+
+impl Usage {
+    pub(super) fn lead(&self, leader: Weak<dyn FindUser>) {
+        *lock(&self.0) = Some(leader);
     }
-    let info: v1::TaskInfo = kept(&raw);
-    if key.kind == Volume::KIND.name {
-        return meros_volumes::Reference::of_task(&info).flatten().any(|it| it.name == key.name);
+
+    pub(super) async fn find_user(&self, key: Key) -> Result<Option<String>, Status> {
+        let leader = lock(&self.0).as_ref().and_then(Weak::upgrade);
+        leader.ok_or_else(|| redirect_to_leader(None))?.find_user(key).await
     }
-    places::of_task(&info).iter().filter_map(|it| it.1.reference.as_ref()).any(|reference| {
-        let reference = split_grant(reference.name()).0.parse();
-        reference.is_ok_and(|it| Key::of_reference(&it, &key.namespace).as_ref() == Some(key))
-    })
 }

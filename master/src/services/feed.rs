@@ -23,6 +23,7 @@ use super::hub::Hub;
 use super::hub_state::{Order, SOURCE_HEARTBEAT};
 use crate::connections::Connections;
 use crate::log::raft::Membership;
+use crate::term::Term;
 use crate::watchers::{ChangeEvent, Watch};
 
 /// The least time between two updates, so that a busy cluster's changes come in batches.
@@ -34,13 +35,13 @@ const REPORTS_MAX: usize = 256;
 /// Each takes a thread for as long as the host's resolver needs.
 const LOOKUPS_MAX: usize = 4;
 
-pub(crate) struct Feed {
-    pub(crate) hub: Hub,
-    pub(crate) inbox: Inbox<Input>,
-    pub(crate) connections: Arc<Connections>,
+struct Feed {
+    hub: Hub,
+    inbox: Inbox<Input>,
+    connections: Arc<Connections>,
     /// This master's address.
-    pub(crate) address: SocketAddr,
-    pub(crate) membership: watch::Receiver<Membership>,
+    address: SocketAddr,
+    membership: watch::Receiver<Membership>,
 }
 
 /// Takes frameworks' reports of readiness to the feed.
@@ -65,9 +66,23 @@ impl Reports {
     }
 }
 
+/// Fills the hub until the term ends. Returns where frameworks report readiness.
+pub(crate) fn start_feed(term: &Term, hub: Hub) -> Reports {
+    let (readiness, reports) = Reports::new(hub.clone());
+    let feed = Feed {
+        hub,
+        inbox: term.inbox.clone(),
+        connections: Arc::clone(&term.connections),
+        address: term.identity.address,
+        membership: term.masters.membership(),
+    };
+    term.spawn(feed.run(reports));
+    readiness
+}
+
 impl Feed {
     /// Runs until the core has stopped.
-    pub(crate) async fn run(mut self, mut reports: ReportQueue) {
+    async fn run(mut self, mut reports: ReportQueue) {
         self.hub.wanted.cancelled().await;
         let (ended, pages) = (CancellationToken::new(), self.connections.changes.clone());
         let _leading = ended.clone().drop_guard();

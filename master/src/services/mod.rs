@@ -21,7 +21,7 @@ mod relay;
 mod service;
 mod viewer;
 
-pub(crate) use feed::{Feed, Reports};
+pub(crate) use feed::{Reports, start_feed};
 pub(crate) use hub::Hub;
 pub(crate) use relay::follow_leader;
 pub(crate) use service::service;

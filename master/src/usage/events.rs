@@ -11,7 +11,7 @@ use meros_proto::v1::TaskState;
 use meros_runtime::sync::lock;
 use tokio::sync::broadcast::error::RecvError;
 
-use crate::api::Api;
+use crate::term::Term;
 
 /// In one sample interval.
 const EVENTS_MAX: usize = 50_000;
@@ -55,10 +55,10 @@ pub(super) fn instance_of(task: &Task) -> Option<&str> {
 }
 
 /// Runs until the core has stopped.
-pub(super) async fn collect(api: &Api, events: &Mutex<Vec<Event>>) {
-    let watcher = api.connections.own_watcher();
-    let watch = api.connections.watchers.add_own(watcher);
-    if api.inbox.send(Input::Watch { watcher }).await.is_err() {
+pub(super) async fn collect(term: &Term, events: &Mutex<Vec<Event>>) {
+    let watcher = term.connections.own_watcher();
+    let watch = term.connections.watchers.add_own(watcher);
+    if term.inbox.send(Input::Watch { watcher }).await.is_err() {
         return;
     }
     let Ok(mut changes) = watch.await.map(|it| it.changes) else { return };

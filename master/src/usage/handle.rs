@@ -1,7 +1,7 @@
 //! What the parts of this module share during one leadership.
 
 use std::collections::{HashMap, HashSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -19,8 +19,7 @@ use super::quotas::{Problem, Quotas, Samples};
 use super::rights::Rights;
 use super::watch::Watchers;
 use super::{sampling, stored};
-use crate::api::Api;
-use crate::config::Config;
+use crate::term::Term;
 
 /// Samples count for two intervals and this long, which an agent may need for measuring.
 const SAMPLE_GRACE: Duration = Duration::from_secs(6);
@@ -36,7 +35,7 @@ pub(crate) struct Usage {
     pub(super) of_limits: Mutex<Samples>,
     /// `None` until the first survey.
     pub(super) quotas: watch::Sender<Option<Arc<Quotas>>>,
-    /// See [`Config::enforce_quotas`].
+    /// The policy of quotas that is created if there is none.
     pub(super) enforces_at_first: bool,
     pub(super) gateways: Mutex<Gateways>,
     pub(super) watchers: Watchers,
@@ -46,20 +45,27 @@ pub(crate) struct Usage {
     pub(super) saved: watch::Sender<()>,
 }
 
+/// Answers all three gRPC services.
+#[derive(Clone)]
+pub(super) struct Service {
+    pub(super) term: Arc<Term>,
+    pub(super) usage: Arc<Usage>,
+}
+
 impl Usage {
-    pub(crate) fn new(config: &Config) -> Arc<Self> {
+    pub(crate) fn new(interval: Duration, enforces_at_first: bool, work_dir: &Path) -> Arc<Self> {
         Arc::new(Self {
-            interval: config.usage_interval,
+            interval,
             began: Instant::now(),
             salt: uuid::Uuid::new_v4().as_u64_pair().1,
             reports: Mutex::default(),
             of_limits: Mutex::default(),
             quotas: watch::Sender::default(),
-            enforces_at_first: config.enforce_quotas,
-            gateways: Mutex::new(Gateways::new(config.usage_interval.as_secs_f64())),
+            enforces_at_first,
+            gateways: Mutex::new(Gateways::new(interval.as_secs_f64())),
             watchers: Watchers::default(),
             history: Mutex::default(),
-            file: config.work_dir.join(stored::FILE),
+            file: work_dir.join(stored::FILE),
             saved: watch::Sender::default(),
         })
     }
@@ -130,12 +136,14 @@ impl Usage {
     }
 }
 
-/// Adds the services of `meros.usage.v1`.
-pub(crate) fn add_services(routes: Routes, api: &Arc<Api>) -> Routes {
+/// Starts the rounds, and adds the services of `meros.usage.v1`.
+pub(crate) fn start(term: &Arc<Term>, usage: &Arc<Usage>, routes: Routes) -> Routes {
+    term.spawn(super::rounds::run(Arc::clone(term), Arc::clone(usage)));
+    let service = Service { term: Arc::clone(term), usage: Arc::clone(usage) };
     routes
-        .add_service(sampling::service(Arc::clone(api)))
-        .add_service(super::watch::service(Arc::clone(api)))
-        .add_service(stored::service(Arc::clone(api)))
+        .add_service(sampling::server(service.clone()))
+        .add_service(super::watch::server(service.clone()))
+        .add_service(stored::server(service))
 }
 
 pub(super) fn app_from(key: AppKey) -> App {

@@ -20,9 +20,8 @@ pub(crate) mod routes;
 mod stored;
 mod watch;
 
-pub(crate) use handle::{Usage, add_services};
+pub(crate) use handle::{Usage, start};
 pub(crate) use query::Selection;
-pub(crate) use rounds::run;
 pub(crate) use stored::follow_leader;
 
 /// The gRPC service for agents.

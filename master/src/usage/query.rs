@@ -9,12 +9,13 @@ use meros_runtime::clock::Clock;
 use meros_runtime::http::Query;
 use tokio::sync::Semaphore;
 
+use super::handle::Usage;
 use super::rights::Rights;
-use crate::api::Api;
-use crate::front::MARATHON;
+use crate::directory::MARATHON;
 use crate::metrics::METRICS;
 use crate::request::Request;
 use crate::respond::Rejection;
+use crate::term::Term;
 
 /// Each reader takes a thread, and may have to wait for a survey.
 pub(super) static READING: Semaphore = Semaphore::const_new(2);
@@ -36,18 +37,22 @@ enum Subject {
 
 impl Selection {
     /// An app that the caller may not see has no values, like one that doesn't exist.
-    pub(crate) async fn read(api: &Api, request: &Request) -> Result<Self, Rejection> {
+    pub(crate) async fn read(
+        term: &Term,
+        usage: &Arc<Usage>,
+        request: &Request,
+    ) -> Result<Self, Rejection> {
         let range = match request.query.filled("range") {
             None | Some("1h") => Range::Hour,
             Some("24h") => Range::Day,
             Some(_) => return Err(invalid("'range' must be 1h or 24h")),
         };
-        let subject = subject(api, &request.query)?;
-        if !matches!(subject, Subject::App(_)) && !Self::permits_totals(api, request) {
+        let subject = subject(term, &request.query)?;
+        if !matches!(subject, Subject::App(_)) && !Self::permits_totals(term, request) {
             let message = not_authorized("read the usage of agents and the cluster", METRICS.0);
             return Err(Rejection::new(StatusCode::FORBIDDEN, message));
         }
-        let (usage, rights) = (Arc::clone(&api.usage), Rights::new(&api.guard, &request.caller));
+        let (usage, rights) = (Arc::clone(usage), Rights::new(&term.guard, &request.caller));
         let permit = READING.acquire().await;
         let reading = tokio::task::spawn_blocking(move || {
             let _permit = permit;
@@ -57,8 +62,8 @@ impl Selection {
     }
 
     /// Whether the caller may see the history of agents and of the cluster, which includes all tasks.
-    pub(crate) fn permits_totals(api: &Api, request: &Request) -> bool {
-        api.guard.permits(&request.caller, METRICS.0, METRICS.1)
+    pub(crate) fn permits_totals(term: &Term, request: &Request) -> bool {
+        term.guard.permits(&request.caller, METRICS.0, METRICS.1)
     }
 
     pub(crate) fn values(&self, metric: Metric) -> Vec<Option<f32>> {
@@ -80,7 +85,7 @@ impl Selection {
     }
 }
 
-fn subject(api: &Api, query: &Query) -> Result<Subject, Rejection> {
+fn subject(term: &Term, query: &Query) -> Result<Subject, Rejection> {
     let [framework, namespace] = ["framework", "namespace"].map(|name| query.filled(name));
     let app = match (query.filled("app"), query.filled("agent")) {
         (Some(_), Some(_)) => return Err(invalid("Give either 'app' or 'agent'")),
@@ -96,7 +101,7 @@ fn subject(api: &Api, query: &Query) -> Result<Subject, Rejection> {
         true => (format!("/{path}"), path),
         false => (app.to_owned(), meros_namespaces::of_name(app)),
     };
-    let by_name = || api.objects().read(|it| it.table.namespace_of_role(role));
+    let by_name = || term.objects.read(|it| it.table.namespace_of_role(role));
     let namespace = namespace.unwrap_or_else(by_name).to_owned();
     Ok(Subject::App(App { namespace, framework: framework.to_owned(), name }))
 }

@@ -9,10 +9,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::events::{self, Event};
+use super::handle::Usage;
 use super::quotas::{self, Cluster, Quotas, Stored};
 use super::stored;
 use super::survey::Survey;
-use crate::api::Api;
+use crate::term::Term;
 
 /// The pause before a survey for a watcher, in multiples of the last one's time.
 const PAUSE_FACTOR: u32 = 50;
@@ -20,22 +21,21 @@ const PAUSE_FACTOR: u32 = 50;
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 /// Never returns.
-pub(crate) async fn run(api: Arc<Api>) {
+pub(super) async fn run(term: Arc<Term>, usage: Arc<Usage>) {
     let events = Mutex::default();
     tokio::join!(
-        events::collect(&api, &events),
-        repeat(&api, &events),
+        events::collect(&term, &events),
+        repeat(&term, &usage, &events),
         async {
-            if api.usage.enforces_at_first {
-                quotas::create_first_policy(api.objects()).await;
+            if usage.enforces_at_first {
+                quotas::create_first_policy(&term.objects).await;
             }
         },
-        stored::keep_saving(&api.usage)
+        stored::keep_saving(&usage)
     );
 }
 
-async fn repeat(api: &Arc<Api>, events: &Mutex<Vec<Event>>) {
-    let usage = &api.usage;
+async fn repeat(term: &Arc<Term>, usage: &Arc<Usage>, events: &Mutex<Vec<Event>>) {
     let mut ticks = interval_at(Instant::now() + usage.interval, usage.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut intervals, mut rested) = (0, Instant::now());
@@ -48,7 +48,8 @@ async fn repeat(api: &Arc<Api>, events: &Mutex<Vec<Event>>) {
             _ = ticks.tick() => true,
             () = requested => false,
         };
-        let Ok(Answer::View(snapshot)) = api.ask(false, |reply| Input::View { reply }).await else {
+        let Ok(Answer::View(snapshot)) = term.ask(false, |reply| Input::View { reply }).await
+        else {
             continue;
         };
         intervals += u64::from(is_due);
@@ -56,19 +57,18 @@ async fn repeat(api: &Arc<Api>, events: &Mutex<Vec<Event>>) {
             !snapshot.recovered_agents.is_empty() && usage.began.elapsed() < RECOVERY_MAX;
         let events = (is_due && !recovers).then(|| std::mem::take(&mut *lock(events)));
         let classes = match is_due {
-            true => api.ask(false, |reply| Input::ViewPriorityClasses { reply }).await.ok(),
+            true => term.ask(false, |reply| Input::ViewPriorityClasses { reply }).await.ok(),
             false => None,
         };
-        let (api, began) = (Arc::clone(api), Instant::now());
+        let (term, usage, began) = (Arc::clone(term), Arc::clone(usage), Instant::now());
         // It fails only while the runtime stops.
         let surveying = spawn_blocking(move || {
-            survey(&api, &snapshot, events.as_deref(), intervals);
+            survey(&term, &usage, &snapshot, events.as_deref(), intervals);
             if let Some(Answer::PriorityClasses(classes)) = classes {
-                let stored = api.objects().read(|it| Stored::of(&it.table));
-                let (cluster, samples) =
-                    (Cluster::of(&snapshot, &stored), api.usage.recent_limits());
+                let stored = term.objects.read(|it| Stored::of(&it.table));
+                let (cluster, samples) = (Cluster::of(&snapshot, &stored), usage.recent_limits());
                 let quotas = Quotas::survey(&cluster, &stored, &classes, &samples);
-                api.usage.quotas.send_replace(Some(Arc::new(quotas)));
+                usage.quotas.send_replace(Some(Arc::new(quotas)));
             }
         });
         let _ = surveying.await;
@@ -77,10 +77,15 @@ async fn repeat(api: &Arc<Api>, events: &Mutex<Vec<Event>>) {
 }
 
 /// Without `events`, the result is only for watchers. Blocks.
-fn survey(api: &Api, snapshot: &Snapshot, events: Option<&[Event]>, intervals: u64) {
-    let usage = &api.usage;
+fn survey(
+    term: &Term,
+    usage: &Usage,
+    snapshot: &Snapshot,
+    events: Option<&[Event]>,
+    intervals: u64,
+) {
     usage.with_history(|history| {
-        let mut survey = Survey::new(api, history, snapshot.frameworks.len());
+        let mut survey = Survey::new(&term.objects, usage, history, snapshot.frameworks.len());
         survey.add_tasks(snapshot);
         survey.add_events(events.unwrap_or_default());
         let (mut round, tasks) = survey.finish(snapshot);

@@ -12,10 +12,10 @@ use warp::reply::Response;
 use super::handle::Usage;
 use super::query::{READING, Selection, busy};
 use super::rights::Rights;
-use crate::api::Api;
 use crate::low_priority::run_at_low_priority;
 use crate::request::{Request, is_read};
 use crate::respond::{Rejection, json};
+use crate::term::Term;
 use crate::viewer::Viewer;
 
 pub(crate) const PATHS: [&str; 3] = [HISTORY, "/usage/tasks", QUOTAS];
@@ -67,12 +67,19 @@ struct TaskView<'a> {
     disk: f32,
 }
 
-pub(crate) async fn answer(api: Arc<Api>, path: &str, request: Request) -> Response {
+pub(crate) async fn answer(
+    term: Arc<Term>,
+    usage: Arc<Usage>,
+    path: &str,
+    request: Request,
+) -> Response {
     let answer = match path {
         _ if !is_read(&request.method) => Err(Rejection::method("GET", &request.method)),
-        HISTORY => Selection::read(&api, &request).await.map(|it| json(&request, history(&it))),
-        QUOTAS => Ok(json(&request, quotas(&api, &request))),
-        _ => list_tasks(api, request).await,
+        HISTORY => {
+            Selection::read(&term, &usage, &request).await.map(|it| json(&request, history(&it)))
+        }
+        QUOTAS => Ok(json(&request, quotas(&term, &usage, &request))),
+        _ => list_tasks(term, usage, request).await,
     };
     answer.unwrap_or_else(Rejection::into_response)
 }
@@ -91,12 +98,12 @@ fn history(selection: &Selection) -> Vec<u8> {
     serde_json::to_vec(&view).expect("its keys are strings")
 }
 
-fn quotas(api: &Api, request: &Request) -> Vec<u8> {
-    let (quotas, rights) = (api.usage.last_quotas(), Rights::new(&api.guard, &request.caller));
+fn quotas(term: &Term, usage: &Usage, request: &Request) -> Vec<u8> {
+    let (quotas, rights) = (usage.last_quotas(), Rights::new(&term.guard, &request.caller));
     let namespaces = quotas.namespaces.iter().filter(|it| rights.sees_all_in(&it.name));
     let volumes = quotas.volumes.iter().filter(|it| rights.sees_all_in(&it.namespace));
     let view = serde_json::json!({
-        "enforced": api.objects().read(|it| it.table.enforces_quotas()),
+        "enforced": term.objects.read(|it| it.table.enforces_quotas()),
         "namespaces": Vec::from_iter(namespaces),
         "volumes": Vec::from_iter(volumes),
         "problems": quotas.problems(&rights),
@@ -104,14 +111,18 @@ fn quotas(api: &Api, request: &Request) -> Vec<u8> {
     view.to_string().into_bytes()
 }
 
-async fn list_tasks(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
+async fn list_tasks(
+    term: Arc<Term>,
+    usage: Arc<Usage>,
+    request: Request,
+) -> Result<Response, Rejection> {
     let permit = READING.acquire().await;
-    let Answer::View(snapshot) = api.ask(false, |reply| Input::View { reply }).await? else {
+    let Answer::View(snapshot) = term.ask(false, |reply| Input::View { reply }).await? else {
         return Err(busy());
     };
     let rendering = run_at_low_priority(move || {
         let _permit = permit;
-        json(&request, tasks(&api.usage, &snapshot, &Viewer::new(&request.caller, &api.guard)))
+        json(&request, tasks(&usage, &snapshot, &Viewer::new(&request.caller, &term.guard)))
     });
     rendering.await.ok_or_else(busy)
 }

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use meros_master_usage_core::{AgentReport, Allocation, Sample};
-use meros_runtime::server::Connection;
 use meros_runtime::sync::lock;
 use meros_usage_link::sampling_server::{Sampling, SamplingServer};
 use meros_usage_link::{AgentSamples, SamplingSettings, TaskSample};
@@ -13,53 +12,48 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::api::Api;
-use crate::callers::{admits_agent, authenticate};
+use super::handle::{Service, Usage};
+use crate::callers::authenticate;
 use crate::metrics::Counter;
 
 /// Enough for 25,000 tasks.
 const SAMPLES_BYTES_MAX: usize = 1 << 20;
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) struct SamplingService(Arc<Api>);
-
-pub(super) fn service(api: Arc<Api>) -> SamplingServer<SamplingService> {
-    SamplingServer::new(SamplingService(api)).max_decoding_message_size(SAMPLES_BYTES_MAX)
+pub(super) fn server(service: Service) -> SamplingServer<Service> {
+    SamplingServer::new(service).max_decoding_message_size(SAMPLES_BYTES_MAX)
 }
 
 #[tonic::async_trait]
-impl Sampling for SamplingService {
+impl Sampling for Service {
     type ReportStream = BoxStream<'static, Result<SamplingSettings, Status>>;
 
     async fn report(
         &self,
         request: Request<Streaming<AgentSamples>>,
     ) -> Result<Response<Self::ReportStream>, Status> {
-        let (api, (_, mut extensions, mut messages)) = (Arc::clone(&self.0), request.into_parts());
-        let connection: Connection =
-            extensions.remove().ok_or_else(|| Status::internal("unknown connection"))?;
-        if !admits_agent(&api.guard, &connection) {
-            return Err(Status::permission_denied("not permitted to act as an agent"));
-        }
+        let Self { term, usage } = self.clone();
+        let (_, extensions, mut messages) = request.into_parts();
+        let connection = term.admit_agent(&extensions)?.clone();
         let first = timeout(FIRST_MESSAGE_TIMEOUT, messages.message()).await.unwrap_or(Ok(None))?;
         let first = first.unwrap_or_default();
-        let agent = authenticate(&api.masters, &connection, &first.agent_id)?;
-        let interval_ms = api.usage.interval.as_millis().try_into().unwrap_or(u32::MAX);
-        let settings = SamplingSettings { interval_ms, salt: api.usage.salt, policy: None };
+        let agent = authenticate(&term.masters, &connection, &first.agent_id)?;
+        let interval_ms = usage.interval.as_millis().try_into().unwrap_or(u32::MAX);
+        let settings = SamplingSettings { interval_ms, salt: usage.salt, policy: None };
         let policies = match first.follows_policy {
-            true => policies(&api, agent.to_string(), settings.clone()).boxed(),
+            true => policies(&usage, agent.to_string(), settings.clone()).boxed(),
             false => stream::empty().boxed(),
         };
-        let deposed = api.connections.closed.clone().cancelled_owned();
+        let deposed = term.ended();
         let reading = async move {
             while let Some(samples) = messages.message().await? {
                 // It may have been removed since.
-                authenticate(&api.masters, &connection, agent.as_str())?;
+                authenticate(&term.masters, &connection, agent.as_str())?;
                 let report = (Instant::now(), Arc::new(parse(&samples)));
-                lock(&api.usage.reports).insert(agent.clone(), report);
+                lock(&usage.reports).insert(agent.clone(), report);
                 let rest = Arc::new(AgentSamples { tasks: Vec::new(), ..samples });
-                lock(&api.usage.of_limits).insert(agent.to_string(), rest);
-                api.counters.add(Counter::UsageReports);
+                lock(&usage.of_limits).insert(agent.to_string(), rest);
+                term.counters.add(Counter::UsageReports);
             }
             Err(Status::cancelled("the agent has ended its stream"))
         };
@@ -71,11 +65,11 @@ impl Sampling for SamplingService {
 
 /// An agent's policy after each survey that has changed it.
 fn policies(
-    api: &Api,
+    usage: &Usage,
     agent: String,
     mut sent: SamplingSettings,
 ) -> impl Stream<Item = Result<SamplingSettings, Status>> + use<> {
-    WatchStream::new(api.usage.quotas.subscribe()).filter_map(move |quotas| {
+    WatchStream::new(usage.quotas.subscribe()).filter_map(move |quotas| {
         let policy = quotas.map(|it| it.policy_of(&agent));
         let has_changed = policy != sent.policy;
         sent.policy = policy;

@@ -21,8 +21,7 @@ use tokio_stream::wrappers::WatchStream;
 use tonic::{Code, Request, Response, Status};
 use tracing::{debug, warn};
 
-use super::handle::Usage;
-use crate::api::Api;
+use super::handle::{Service, Usage};
 use crate::log::raft::{Node, RaftStatus, Registry};
 
 /// In the work directory.
@@ -85,14 +84,12 @@ fn write(file: &Path, bytes: &[u8]) {
     }
 }
 
-pub(super) struct CopyService(Arc<Api>);
-
-pub(super) fn service(api: Arc<Api>) -> HistoryCopiesServer<CopyService> {
-    HistoryCopiesServer::new(CopyService(api))
+pub(super) fn server(service: Service) -> HistoryCopiesServer<Service> {
+    HistoryCopiesServer::new(service)
 }
 
 #[tonic::async_trait]
-impl HistoryCopies for CopyService {
+impl HistoryCopies for Service {
     type FollowStream = BoxStream<'static, Result<HistoryChunk, Status>>;
 
     async fn follow(
@@ -102,10 +99,10 @@ impl HistoryCopies for CopyService {
         if request.extensions().get::<Connection>().and_then(|it| it.party) != Some(Party::Master) {
             return Err(Status::permission_denied("only masters get copies of the history"));
         }
-        let (file, saves) = (self.0.usage.file.clone(), self.0.usage.saved.subscribe());
+        let (file, saves) = (self.usage.file.clone(), self.usage.saved.subscribe());
         let files = WatchStream::new(saves).then(move |()| tokio::fs::read(file.clone()));
         let chunks = files.flat_map(|read| stream::iter(chunks(read.unwrap_or_default())));
-        let deposed = self.0.connections.closed.clone().cancelled_owned();
+        let deposed = self.term.ended();
         Ok(Response::new(chunks.map(Ok).take_until(deposed).boxed()))
     }
 }

@@ -16,9 +16,9 @@ use meros_proto::v1::TaskState;
 use meros_services::task::{app_of, safe_app_of};
 
 use super::events::{Event, instance_of};
-use super::handle::Reports;
+use super::handle::{Reports, Usage};
 use super::watch::TasksByApp;
-use crate::api::Api;
+use crate::objects::Objects;
 
 /// The apps of a framework in a namespace that can get a history in one interval. Each task may have its own name.
 const NEW_APPS_MAX: usize = 1_000;
@@ -30,7 +30,8 @@ const PREFETCHED: usize = 32;
 type AppSource<'a> = (&'a str, &'a str, Result<&'a str, &'a str>);
 
 pub(super) struct Survey<'a> {
-    api: &'a Api,
+    objects: &'a Objects,
+    usage: &'a Usage,
     /// The apps that have a history.
     known: HashSet<&'a App>,
     reports: Reports,
@@ -53,11 +54,17 @@ pub(super) struct Survey<'a> {
 }
 
 impl<'a> Survey<'a> {
-    pub(super) fn new(api: &'a Api, history: &'a History, frameworks: usize) -> Self {
+    pub(super) fn new(
+        objects: &'a Objects,
+        usage: &'a Usage,
+        history: &'a History,
+        frameworks: usize,
+    ) -> Self {
         Self {
-            api,
+            objects,
+            usage,
             known: history.apps().collect(),
-            reports: api.usage.recent_reports(),
+            reports: usage.recent_reports(),
             namespaces: HashMap::new(),
             new_apps: HashMap::new(),
             new_apps_max: (APPS_MAX / frameworks.max(1)).clamp(NEW_APPS_MIN, NEW_APPS_MAX),
@@ -68,7 +75,7 @@ impl<'a> Survey<'a> {
             agents: HashMap::new(),
             of_agents: Vec::new(),
             cluster: Observation::default(),
-            watched: api.usage.watchers.wanted(),
+            watched: usage.watchers.wanted(),
         }
     }
 
@@ -82,7 +89,7 @@ impl<'a> Survey<'a> {
                 let is_instance = runs && pod.is_none_or(|it| last_pod.replace(it) != Some(it));
                 let agent = self.place_of_agent(&task.agent);
                 let report = self.of_agents[agent].0.as_ref();
-                let sample = report.map(|it| it.task(self.api.usage.key_of(task)).copied());
+                let sample = report.map(|it| it.task(self.usage.key_of(task)).copied());
                 let allocated = allocation(&task.resources);
                 self.update(&framework.spec, task, agent, |sum| {
                     sum.instances += u32::from(is_instance);
@@ -174,7 +181,7 @@ impl<'a> Survey<'a> {
 
     /// `None`: the task's framework has too many new apps.
     fn place_of_app(&mut self, framework: &'a FrameworkSpec, task: &'a Task) -> Option<usize> {
-        let (role, objects) = (task.role.as_str(), self.api.objects());
+        let (role, objects) = (task.role.as_str(), self.objects);
         let look_up = || objects.read(|it| it.table.namespace_of_role(role));
         let namespace = *self.namespaces.entry(role).or_insert_with(look_up);
         self.app.namespace.replace_range(.., namespace);

@@ -17,9 +17,8 @@ use meros_usage_link::{
 use tokio::sync::{Notify, watch};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::handle::{Usage, app_from};
+use super::handle::{Service, Usage, app_from};
 use super::rights::Rights;
-use crate::api::Api;
 use crate::callers::grpc_caller;
 
 const WATCHED_APPS_MAX: usize = 20_000;
@@ -101,26 +100,24 @@ impl Interest {
     }
 }
 
-pub(super) struct WatchService(Arc<Api>);
-
-pub(super) fn service(api: Arc<Api>) -> UsageServer<WatchService> {
-    UsageServer::new(WatchService(api)).max_decoding_message_size(REQUEST_BYTES_MAX)
+pub(super) fn server(service: Service) -> UsageServer<Service> {
+    UsageServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
 }
 
 #[tonic::async_trait]
-impl usage_server::Usage for WatchService {
+impl usage_server::Usage for Service {
     type WatchStream = BoxStream<'static, Result<UsageUpdate, Status>>;
 
     async fn watch(
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let (api, (_, extensions, requests)) = (&self.0, request.into_parts());
+        let (term, (_, extensions, requests)) = (&self.term, request.into_parts());
         let caller = grpc_caller(&extensions)?;
         let apps_max =
-            if api.guard.is_confined(caller) { MEMBER_WATCHED_APPS_MAX } else { WATCHED_APPS_MAX };
-        let session = Session::new(&api.usage, Rights::new(&api.guard, caller), apps_max);
-        let deposed = api.connections.closed.clone().cancelled_owned();
+            if term.guard.is_confined(caller) { MEMBER_WATCHED_APPS_MAX } else { WATCHED_APPS_MAX };
+        let session = Session::new(&self.usage, Rights::new(&term.guard, caller), apps_max);
+        let deposed = term.ended();
         Ok(Response::new(session.serve(requests.boxed()).take_until(deposed).boxed()))
     }
 }
@@ -250,11 +247,10 @@ mod tests {
     use meros_usage_link::Traffic;
 
     use super::*;
-    use crate::{Config, Flags};
 
     #[tokio::test]
     async fn waiting_requests_need_neither_a_survey_nor_all_gateways() {
-        let usage = Usage::new(&Config::try_from(Flags::default()).expect("valid defaults"));
+        let usage = Usage::new(std::time::Duration::from_secs(5), false, "".as_ref());
         let key = |app: &str| AppKey { app: app.to_owned(), ..AppKey::default() };
         let waits = |app| Traffic { key: Some(key(app)), waiting: 1, ..Traffic::default() };
         usage.report_traffic(1, Vec::new());

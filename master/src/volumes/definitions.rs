@@ -9,9 +9,10 @@ use http_body_util::{BodyExt as _, Limited};
 use meros_objects::Key;
 use serde_json::Value;
 
-use crate::api::Api;
 use crate::callers::is_known;
-use crate::front::{BATCH, MARATHON, ask_as_master};
+use crate::directory::{BATCH, MARATHON};
+use crate::own_calls::ask_as_master;
+use crate::term::Term;
 
 /// The kind of a key by which a master asks the leader for such a definition.
 pub(crate) const DEFINED_VOLUME: &str = "defined-volume";
@@ -20,15 +21,17 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Describes the first one, as in `app /shop/db`. A volume of a removed agent has none: it is out of reach anyway.
-pub(crate) async fn find_definition(api: &Api, volume: &Key) -> Option<String> {
-    let home = api.objects().read(|it| it.table.volume(&volume.namespace, &volume.name))?.agent;
-    if home.is_some_and(|home| !api.masters.read_state(|it| is_known(it, &home.id)).unwrap_or(true))
+pub(crate) async fn find_definition(term: &Term, volume: &Key) -> Option<String> {
+    let home = term.objects.read(|it| it.table.volume(&volume.namespace, &volume.name))?.agent;
+    if home
+        .is_some_and(|home| !term.masters.read_state(|it| is_known(it, &home.id)).unwrap_or(true))
     {
         return None;
     }
     let is_own =
-        |role: &str| api.objects().read(|it| it.table.namespace_of_role(role) == volume.namespace);
-    let (apps, pods) = tokio::join!(get(api, MARATHON, "/v2/apps"), get(api, MARATHON, "/v2/pods"));
+        |role: &str| term.objects.read(|it| it.table.namespace_of_role(role) == volume.namespace);
+    let (apps, pods) =
+        tokio::join!(get(term, MARATHON, "/v2/apps"), get(term, MARATHON, "/v2/pods"));
     let of_marathon = |noun: &str, all: &Value, volumes: &str, instances: &str| {
         let user = items(all).find(|spec| {
             let count = spec.pointer(instances).and_then(Value::as_u64).unwrap_or(0);
@@ -45,7 +48,7 @@ pub(crate) async fn find_definition(api: &Api, volume: &Key) -> Option<String> {
     }
     let mut after = String::new();
     loop {
-        let page = get(api, BATCH, &format!("/v1/batch/jobs?limit=1000&after={after}")).await;
+        let page = get(term, BATCH, &format!("/v1/batch/jobs?limit=1000&after={after}")).await;
         // A job of a single run removes itself.
         let user = items(&page["jobs"]).find(|job| {
             job["deleteAfterSeconds"].is_null()
@@ -75,9 +78,9 @@ fn names(volumes: &Value, numbers: Option<u64>, wanted: &str) -> bool {
 }
 
 /// Null unless the framework answers.
-async fn get(api: &Api, framework: &str, path: &str) -> Value {
+async fn get(term: &Term, framework: &str, path: &str) -> Value {
     let exchange = async {
-        let answer = ask_as_master(api, framework, path).await?;
+        let answer = ask_as_master(term, framework, path).await?;
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()?;
         serde_json::from_slice(&body.to_bytes()).ok()
     };

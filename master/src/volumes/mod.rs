@@ -20,4 +20,4 @@ pub(crate) mod writers;
 
 pub(crate) use definitions::{DEFINED_VOLUME, find_definition};
 pub(crate) use moves::carry_out as order_move;
-pub(crate) use service::service;
+pub(crate) use service::start;

@@ -10,7 +10,6 @@ use meros_objects::kinds::volume::{Home, Volume};
 use meros_objects::{Key, Object, Spec};
 use meros_proto::ids::AgentId;
 use meros_runtime::clock::Clock;
-use meros_runtime::server::Connection;
 use meros_runtime::sync::lock;
 use meros_runtime::tls::token::Digest;
 use meros_volume_link::volumes_server::{self, VolumesServer};
@@ -28,10 +27,11 @@ use super::csi;
 use super::duties::{Index, KnownDuties};
 use super::survey::Survey;
 use super::{claims, ledger, moves, reports};
-use crate::api::Api;
-use crate::callers::{admits_agent, authenticate, is_known};
+use crate::callers::{authenticate, is_known};
 use crate::log::raft::Registry;
 use crate::objects::{ObjectError, Objects};
+use crate::secrets::Secrets;
+use crate::term::Term;
 
 /// Enough for a part of a report of copies.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
@@ -40,7 +40,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct VolumeService {
-    api: Arc<Api>,
+    term: Arc<Term>,
+    secrets: Arc<Secrets>,
     index: Arc<Mutex<Index>>,
     orders: csi::Orders,
     survey: Survey,
@@ -52,20 +53,22 @@ struct Joined {
     confirms_trash: bool,
 }
 
-/// The future keeps the service current while this master leads.
-pub(crate) fn service(api: Arc<Api>) -> (VolumesServer<VolumeService>, impl Future<Output = ()>) {
+/// Keeps the service current until the term ends.
+pub(crate) fn start(term: &Arc<Term>, secrets: Arc<Secrets>) -> VolumesServer<VolumeService> {
     let (orders, survey) = Default::default();
-    let service = VolumeService { api, index: Arc::default(), orders, survey };
+    let service =
+        VolumeService { term: Arc::clone(term), secrets, index: Arc::default(), orders, survey };
     let server = VolumesServer::new(service.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
-    (server, async move {
+    term.spawn(async move {
         let orders = service.orders.follow(service.objects());
         let survey = async {
-            service.survey.run(&service.api).await;
+            service.survey.run(&service.term).await;
             // Their next reports end the conflicts that have waited for the survey.
             service.index().wake_all();
         };
         tokio::join!(service.follow_objects(), service.follow_departures(), orders, survey);
-    })
+    });
+    server
 }
 
 #[tonic::async_trait]
@@ -86,7 +89,7 @@ impl volumes_server::Volumes for VolumeService {
         let (_, agent) = self.admit(&request, Some(request.get_ref()))?;
         let other = self.index().agent_of(&agent.disk).map(str::to_owned);
         let is_present =
-            |id: &String| self.api.masters.read_state(|it| is_known(it, id)).unwrap_or(true);
+            |id: &String| self.term.masters.read_state(|it| is_known(it, id)).unwrap_or(true);
         if let Some(other) = other.filter(|it| *it != agent.id).filter(is_present) {
             return Err(Status::failed_precondition(format!(
                 "the agent {other} has the same volumes: one work directory is a copy of the other"
@@ -99,13 +102,12 @@ impl volumes_server::Volumes for VolumeService {
         let agent = Joined { home: agent, confirms_trash: request.get_ref().confirms_trash };
         self.hand_over(&agent, &known).await?;
         changes.mark_changed();
-        let (own, networks) = (self.clone(), Arc::clone(&self.api.networks));
-        let state = (own, agent, changes, known);
+        let state = (self.clone(), agent, changes, known);
         let all = stream::unfold(state, async |(own, agent, mut changes, mut known)| {
             let next = own.next_duties(&agent, &mut changes, &mut known).await?;
             Some((next, (own, agent, changes, known)))
         });
-        Ok(Response::new(Box::pin(all.take_until(async move { networks.ended().await }))))
+        Ok(Response::new(Box::pin(all.take_until(self.term.ended()))))
     }
 
     type ServeCsiStream = Pin<Box<dyn Stream<Item = Result<CsiOrders, Status>> + Send>>;
@@ -116,20 +118,19 @@ impl volumes_server::Volumes for VolumeService {
     ) -> Result<Response<Self::ServeCsiStream>, Status> {
         let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
         let all = self.orders.serve(agent.disk, &request.get_ref().entries).map(Ok);
-        let networks = Arc::clone(&self.api.networks);
-        Ok(Response::new(Box::pin(all.take_until(async move { networks.ended().await }))))
+        Ok(Response::new(Box::pin(all.take_until(self.term.ended()))))
     }
 
     async fn update_csi(&self, request: Request<CsiUpdate>) -> Result<Response<CsiState>, Status> {
         let (_, agent) = self.admit(&request, request.get_ref().agent.as_ref())?;
-        let state = csi::update(&self.api.secrets, &self.orders, &agent.disk, &request);
+        let state = csi::update(&self.secrets, &self.orders, &agent.disk, &request);
         state.await.map(Response::new).map_err(status_of)
     }
 
     async fn claim(&self, request: Request<ClaimRequest>) -> Result<Response<Claimed>, Status> {
         let (agent, namespace, reference) = self.granted(&request, request.get_ref()).await?;
         let key = Key::of::<Volume>(&namespace, &reference.name);
-        self.survey.admit_claim(&self.api, &key).await.map_err(status_of)?;
+        self.survey.admit_claim(&self.term, &key).await.map_err(status_of)?;
         let status = self.objects().read(|it| it.table.volume(&namespace, &reference.name));
         if status.is_some_and(|status| status.reinstating && status.is_at(&agent.disk)) {
             return Err(Status::unavailable(format!("the {key} is being reinstated")));
@@ -178,7 +179,7 @@ impl volumes_server::Volumes for VolumeService {
         let change = self.objects().change(|it| moves::depart(it, &agent, request.get_ref()));
         let (id, _) = change.await.map_err(status_of)?;
         let agent = AgentId::parse(&id).map_err(|it| Status::invalid_argument(it.to_string()))?;
-        let asked = self.api.ask(false, |reply| Input::ViewAgent { reply, agent }).await;
+        let asked = self.term.ask(false, |reply| Input::ViewAgent { reply, agent }).await;
         let Ok(Answer::Agent(Some(target))) = asked else {
             return Err(Status::failed_precondition(format!("the agent {id} is not registered")));
         };
@@ -209,8 +210,7 @@ impl VolumeService {
         let (id, agent) = self.admit(request, agent.as_ref())?;
         let reference = Reference::parse(name, options.iter().map(|it| (&**it.0, &**it.1)));
         let reference = reference.map_err(Status::invalid_argument)?;
-        let namespace =
-            self.api.secrets.granted_namespace(&id, &reference).await.map_err(status_of)?;
+        let namespace = self.secrets.granted_namespace(&id, &reference).await.map_err(status_of)?;
         Ok((agent, namespace, reference))
     }
 
@@ -219,16 +219,13 @@ impl VolumeService {
         request: &Request<T>,
         agent: Option<&Agent>,
     ) -> Result<(AgentId, Home), Status> {
-        let connection = request.extensions().get::<Connection>();
-        let connection = connection.filter(|it| admits_agent(&self.api.guard, it));
-        let connection = connection
-            .ok_or_else(|| Status::permission_denied("not permitted to act as an agent"))?;
+        let connection = self.term.admit_agent(request.extensions())?;
         let Agent { id, hostname, key, .. } = agent
             .filter(|it| it.key.len() >= KEY_BYTES_MIN)
             .ok_or_else(|| Status::invalid_argument("it needs an agent with a key"))?;
         let hostname = hostname.chars().filter(|it| !it.is_control()).take(255).collect();
         let home = Home { id: id.clone(), hostname, disk: Digest::of(key).to_string() };
-        Ok((authenticate(&self.api.masters, connection, id)?, home))
+        Ok((authenticate(&self.term.masters, connection, id)?, home))
     }
 
     /// `None` ends the stream.
@@ -294,7 +291,7 @@ impl VolumeService {
 
     /// Returns only if the registry has failed.
     async fn follow_departures(&self) {
-        let Ok(mut departures) = self.api.masters.read_state(Registry::departures) else { return };
+        let Ok(mut departures) = self.term.masters.read_state(Registry::departures) else { return };
         self.objects().until_supported().await;
         loop {
             if self.review_claims().await.is_err() {
@@ -324,7 +321,7 @@ impl VolumeService {
         let mut ended = status.unwrap_or_default().claims;
         ended.retain(|it| self.is_of_removed(it));
         // The registry of a deposed leader lacks the latest agents.
-        self.api.networks.confirm_leadership().await?;
+        self.term.confirm_leadership().await?;
         let change = self.objects().change(|transaction| {
             Ok(claims::update(transaction, key, |it| it.end_claims(|it| ended.contains(it))))
         });
@@ -332,11 +329,11 @@ impl VolumeService {
     }
 
     fn is_of_removed(&self, claim: &Claim) -> bool {
-        self.api.masters.read_state(|it| !is_known(it, &claim.agent)).unwrap_or(false)
+        self.term.masters.read_state(|it| !is_known(it, &claim.agent)).unwrap_or(false)
     }
 
     fn objects(&self) -> &Objects {
-        self.api.secrets.objects()
+        &self.term.objects
     }
 
     /// Don't read objects while this is held: [`Self::follow_objects`] takes both in the other order.

@@ -19,10 +19,10 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use crate::api::Api;
 use crate::callers::is_known;
 use crate::log::raft::Registry;
 use crate::objects::ObjectError;
+use crate::term::Term;
 
 const ROW: &str = "volume-survey/1";
 /// No claim is granted for so long. Agents that joined after the backup are known only once they have called.
@@ -61,9 +61,9 @@ impl Survey {
     }
 
     /// Waits until claims are granted at all. Refuses one that would start a volume empty too early.
-    pub(super) async fn admit_claim(&self, api: &Api, key: &Key) -> Result<(), ObjectError> {
+    pub(super) async fn admit_claim(&self, term: &Term, key: &Key) -> Result<(), ObjectError> {
         self.reach(Phase::Waiting).await;
-        let volume = api.objects().read(|it| it.table.get(key).cloned());
+        let volume = term.objects.read(|it| it.table.get(key).cloned());
         let progress = self.0.borrow();
         // Times in this format sort as text.
         let is_known =
@@ -81,8 +81,8 @@ impl Survey {
     }
 
     /// Returns when the survey is over, or none is due.
-    pub(super) async fn run(&self, api: &Api) {
-        while self.survey_if_due(api).await.is_err() {
+    pub(super) async fn run(&self, term: &Term) {
+        while self.survey_if_due(term).await.is_err() {
             sleep(PAUSE).await;
         }
         self.0.send_modify(|progress| progress.phase = Phase::Over);
@@ -93,15 +93,15 @@ impl Survey {
         let _ = self.0.subscribe().wait_for(|progress| progress.phase >= phase).await;
     }
 
-    async fn survey_if_due(&self, api: &Api) -> Result<(), ObjectError> {
-        let read = api.masters.read_state(|registry| {
+    async fn survey_if_due(&self, term: &Term) -> Result<(), ObjectError> {
+        let read = term.masters.read_state(|registry| {
             let state = registry.state();
             let agents = state.admitted().keys().chain(state.unreachable().map(|it| it.0));
             (state.loss_mark() > 0)
                 .then(|| (state.loss_mark(), BTreeSet::from_iter(agents.cloned())))
         });
         let Ok(Some((mark, absent))) = read else { return Ok(()) };
-        let (objects, mark) = (api.objects(), mark.to_string().into_bytes());
+        let (objects, mark) = (&term.objects, mark.to_string().into_bytes());
         objects.catch_up().await?;
         let surveyed = objects.store().latest(ROW).await?.is_some_and(|row| row.value == mark);
         if surveyed || !objects.read(|it| it.table.cluster_version().allows(Gate::VolumeReports)) {
@@ -114,7 +114,7 @@ impl Survey {
             sleep(LISTENING).await;
             self.0.send_modify(|progress| progress.phase = Phase::Waiting);
         };
-        tokio::join!(listen, self.wait_for_agents(api));
+        tokio::join!(listen, self.wait_for_agents(term));
         let record = objects.change(|transaction| {
             transaction.put_row(ROW.to_owned(), mark.clone());
             Ok(())
@@ -122,11 +122,11 @@ impl Survey {
         record.await.map(drop)
     }
 
-    async fn wait_for_agents(&self, api: &Api) {
-        let mut changes = pin!(api.connections.changes.stream(CancellationToken::new()));
-        let Ok(mut departures) = api.masters.read_state(Registry::departures) else { return };
+    async fn wait_for_agents(&self, term: &Term) {
+        let mut changes = pin!(term.connections.changes.stream(CancellationToken::new()));
+        let Ok(mut departures) = term.masters.read_state(Registry::departures) else { return };
         loop {
-            let view = api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await;
+            let view = term.ask(false, |reply| Input::ViewWithoutTasks { reply }).await;
             let Ok(Answer::View(snapshot)) = view else {
                 sleep(PAUSE).await;
                 continue;
@@ -136,7 +136,7 @@ impl Survey {
                 absent.remove(&agent.id);
             }
             absent.retain(|id| {
-                api.masters.read_state(|it| is_known(it, id.as_str())).unwrap_or(true)
+                term.masters.read_state(|it| is_known(it, id.as_str())).unwrap_or(true)
             });
             let is_complete = absent.is_empty();
             self.0.send_modify(|progress| progress.absent = absent);

@@ -26,7 +26,12 @@ const MARK: &str = "classified";
 const ROUTERS: &[(&str, &[&str])] = &[
     (
         "master",
-        &["master/src/api/routes.rs", "master/src/api/pages/mod.rs", "master/src/standby.rs"],
+        &[
+            "master/src/api/routes.rs",
+            "master/src/api/pages/mod.rs",
+            "master/src/paths.rs",
+            "master/src/standby.rs",
+        ],
     ),
     ("agent", &["agent/src/api/mod.rs", "agent/src/api/legacy.rs"]),
     ("marathon", &["marathon/src/api/routes.rs", "marathon/src/api/pages/mod.rs"]),

@@ -56,7 +56,7 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
             (it, link)
         }));
     };
-    let pause = cx.api.objects().read(|it| it.table.pause_notice());
+    let pause = cx.api.objects.read(|it| it.table.pause_notice());
     add(pause.map(attention::of_pause), "/ui/masters", None);
     if cx.api.guard.permits(&cx.request.caller, Action::GetEndpoint, Object::Path("/masters"))
         && let Ok(members) = cx.api.masters.members()
@@ -65,7 +65,7 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
             add(attention::of_master(&it.address, it.active), "/ui/masters", None);
         }
     }
-    let version = cx.api.objects().read(|it| it.table.get(&VersionOfCluster::key()).cloned());
+    let version = cx.api.objects.read(|it| it.table.get(&VersionOfCluster::key()).cloned());
     add(version.and_then(|it| attention::of_upgrade(&it.status)), "/ui/masters", None);
     let silent = cx.reports().into_iter().filter(|it| it.is_suspect).map(|it| it.agent);
     let silent = BTreeSet::from_iter(silent);
@@ -95,21 +95,21 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
     for job in &cx.remote.jobs {
         add(attention::of_job(job, minute), "/ui/job", None);
     }
-    for it in cx.api.objects().read(|it| Vec::from_iter(it.table.backups().cloned())) {
+    for it in cx.api.objects.read(|it| Vec::from_iter(it.table.backups().cloned())) {
         let namespace = Some(it.key.namespace.as_str()).filter(|it| !it.is_empty());
         let stored = Object::Stored { kind: &it.key.kind, namespace, name: &it.key.name };
         if !cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored) {
             continue;
         }
         let now = cx.snapshot.taken;
-        let troubles = cx.api.objects().read(|all| all.table.troubles_of_backup(&it, now));
+        let troubles = cx.api.objects.read(|all| all.table.troubles_of_backup(&it, now));
         for Trouble { state, detail } in troubles {
             let problem =
                 Problem { kind: "backup", name: it.key.title(), state: state.into(), detail };
             add(Some(problem), namespace.map_or("/ui/masters", |_| "/ui/volumes"), None);
         }
     }
-    let volumes = cx.api.objects().read(|it| {
+    let volumes = cx.api.objects.read(|it| {
         let all = it.table.list(Volume::KIND.name, None);
         Vec::from_iter(
             all.filter(|it| !it.status["writers"][1].is_null() || it.volume_trouble().is_some())

@@ -17,7 +17,7 @@ pub(super) fn place(cx: &Context, query: &[(&str, &str)]) -> Markup {
 }
 
 pub(super) async fn answer(api: &Api, request: &Request) -> Result<Response, Rejection> {
-    let selection = Selection::read(api, request).await?;
+    let selection = Selection::read(api, &api.usage, request).await?;
     let mark = |it: &Deployment| (it.time, it.app.iter().map(|app| &*app.name).collect());
     let timeline = Timeline {
         start: selection.range.start(selection.now),

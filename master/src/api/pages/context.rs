@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 
 use super::remote::Remote;
 use crate::api::context::Api;
-use crate::front::{BATCH, MARATHON};
+use crate::directory::{BATCH, MARATHON};
 use crate::request::Request;
 use crate::respond::Rejection;
 use crate::viewer::Viewer;

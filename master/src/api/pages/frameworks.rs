@@ -12,7 +12,7 @@ use super::context::{Context, framework_link, operator_call, size};
 use super::tasks;
 use crate::api::why;
 use crate::convert::kept;
-use crate::front::MARATHON;
+use crate::directory::MARATHON;
 
 pub(super) fn list(cx: &Context) -> Page {
     let found = cx

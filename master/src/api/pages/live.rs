@@ -15,7 +15,8 @@ use tokio::sync::mpsc;
 use warp::reply::{Reply as _, Response};
 
 use crate::api::Api;
-use crate::front::{BATCH, MARATHON, ask_framework};
+use crate::directory::{BATCH, MARATHON};
+use crate::front::ask_framework;
 use crate::request::Request;
 use crate::respond::{self, Rejection};
 
@@ -32,7 +33,7 @@ pub(super) fn changes(api: &Api, request: &Request) -> Result<Response, Rejectio
     let own = api.connections.changes.stream(api.connections.closed.clone());
     let response = match request.query.flag("all", false) {
         true => {
-            let stop = api.connections.closed.clone().cancelled_owned();
+            let stop = api.ended();
             let all = stream::select(own, others(api, request)).take_until(stop);
             // The browser connects again, to the new process.
             let all = all.take_until(api.directory.changed());
@@ -47,7 +48,7 @@ fn others(api: &Api, request: &Request) -> impl stream::Stream<Item = Bytes> + S
     // One change that waits stands for all.
     let (client, mut changes) = mpsc::channel(1);
     let frameworks = [MARATHON, BATCH].map(|name| ask_framework(api, request, name, Changes::PATH));
-    let ((), mut objects) = api.objects().subscribe(|_| ());
+    let ((), mut objects) = api.objects.subscribe(|_| ());
     tokio::spawn(async move {
         let client = &client;
         let frameworks = frameworks.into_iter().flatten().map(|sending| async move {

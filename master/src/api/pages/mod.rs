@@ -36,7 +36,7 @@ use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use super::context::Api;
-use crate::front::{BATCH, MARATHON};
+use crate::directory::{BATCH, MARATHON};
 use crate::low_priority::run_at_low_priority;
 use crate::request::Request;
 use crate::respond::{self, Rejection};

@@ -43,7 +43,7 @@ pub(super) fn found(cx: &Context, kind: &str) -> Vec<Arc<Object>> {
 
 /// Those that the viewer may see.
 pub(super) fn visible(cx: &Context, kind: &str) -> Vec<Arc<Object>> {
-    let mut all = cx.api.objects().read(|it| {
+    let mut all = cx.api.objects.read(|it| {
         Vec::from_iter(it.table.list(kind, None).filter(|it| !it.is_removed()).cloned())
     });
     all.retain(|it| cx.api.guard.permits(&cx.request.caller, Action::ViewObject, stored(&it.key)));

@@ -8,7 +8,8 @@ use meros_web::url;
 use serde_json::Value;
 
 use crate::api::Api;
-use crate::front::{BATCH, MARATHON, ask_framework};
+use crate::directory::{BATCH, MARATHON};
+use crate::front::ask_framework;
 use crate::request::Request;
 
 const TIMEOUT: Duration = Duration::from_secs(3);

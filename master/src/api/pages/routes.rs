@@ -5,7 +5,7 @@ use meros_master_routing::view::{BackendView, CertificateView, GatewayView, Rout
 use meros_web::{Link, Page, cells, show};
 
 use super::context::Context;
-use crate::front::MARATHON;
+use crate::directory::MARATHON;
 
 pub(super) fn list(cx: &Context) -> Page {
     let page = Page::section("Routes");

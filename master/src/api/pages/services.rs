@@ -14,7 +14,7 @@ use meros_web::{Link, Page, cells, facts, show};
 use super::context::Context;
 use super::ports;
 use crate::convert::kept;
-use crate::front::MARATHON;
+use crate::directory::MARATHON;
 use crate::services::EndpointViewer;
 
 /// The tasks behind a frontend.

@@ -14,18 +14,18 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::schedule::RETRY_PAUSE;
-use crate::api::Api;
 use crate::callers::is_known;
-use crate::front::post_to_agent;
+use crate::own_calls::post_to_agent;
+use crate::term::Term;
 
 /// How long a run waits for an agent, which may be on its way to a new leader.
 const BACKUP_AGENT_WAIT_MAX: Duration = Duration::from_secs(30);
 const ANSWER_BYTES: usize = 16 << 20;
 
 /// The connected agents with this id, short id or host name; without one, the active agents. There is at least one.
-pub(super) async fn find(api: &Api, name: Option<&str>) -> Result<Vec<Arc<AgentView>>, String> {
+pub(super) async fn find(term: &Term, name: Option<&str>) -> Result<Vec<Arc<AgentView>>, String> {
     let Ok(Answer::View(snapshot)) =
-        api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await
+        term.ask(false, |reply| Input::ViewWithoutTasks { reply }).await
     else {
         return Err("the master is busy".to_owned());
     };
@@ -41,24 +41,24 @@ pub(super) async fn find(api: &Api, name: Option<&str>) -> Result<Vec<Arc<AgentV
     }
 }
 
-pub(super) async fn connected(api: &Api, id: &str) -> Option<Arc<AgentView>> {
+pub(super) async fn connected(term: &Term, id: &str) -> Option<Arc<AgentView>> {
     let agent = AgentId::parse(id).ok()?;
-    match api.ask(false, |reply| Input::ViewAgent { reply, agent }).await {
+    match term.ask(false, |reply| Input::ViewAgent { reply, agent }).await {
         Ok(Answer::Agent(found)) => found.filter(|it| it.connected),
         _ => None,
     }
 }
 
 /// The agent with this id, or any.
-pub(super) async fn wait_for(api: &Api, id: Option<&str>) -> Result<Arc<AgentView>, String> {
+pub(super) async fn wait_for(term: &Term, id: Option<&str>) -> Result<Arc<AgentView>, String> {
     let deadline = Instant::now() + BACKUP_AGENT_WAIT_MAX;
     loop {
         let found = match id {
-            Some(id) if !api.masters.read_state(|it| is_known(it, id)).unwrap_or(true) => {
+            Some(id) if !term.masters.read_state(|it| is_known(it, id)).unwrap_or(true) => {
                 return Err(format!("its agent {id} was removed"));
             }
-            Some(id) => connected(api, id).await.ok_or(format!("its agent {id} is not connected")),
-            None => find(api, None).await.map(|mut all| all.swap_remove(0)),
+            Some(id) => connected(term, id).await.ok_or(format!("its agent {id} is not connected")),
+            None => find(term, None).await.map(|mut all| all.swap_remove(0)),
         };
         if found.is_ok() || Instant::now() >= deadline {
             return found;
@@ -69,14 +69,14 @@ pub(super) async fn wait_for(api: &Api, id: Option<&str>) -> Result<Arc<AgentVie
 
 /// Dropping it ends the work.
 pub(super) async fn order<T: DeserializeOwned>(
-    api: &Api,
+    term: &Term,
     agent: &AgentView,
     repository: &Repository,
     work: Work,
 ) -> Result<T, String> {
     let order = serde_json::json!(Order { repository: repository.clone(), work }).to_string();
     let asking = async {
-        let answer = post_to_agent(api, agent.id.as_str(), meros_restic::PATH, order).await?;
+        let answer = post_to_agent(term, agent.id.as_str(), meros_restic::PATH, order).await?;
         let status = answer.status();
         let body = Limited::new(answer.into_body(), ANSWER_BYTES).collect().await;
         let body = body.map_err(|it| it.to_string())?.to_bytes();
@@ -92,16 +92,16 @@ pub(super) async fn order<T: DeserializeOwned>(
     };
     let result = tokio::select! {
         result = asking => result,
-        () = until_lost(api, &agent.id) => Err("the agent is unreachable, or was removed".to_owned()),
+        () = until_lost(term, &agent.id) => Err("the agent is unreachable, or was removed".to_owned()),
     };
     result.map_err(|why| format!("on {}: {why:.2000}", agent.spec.hostname))
 }
 
 /// A connection to a dead host lasts for up to a quarter of an hour.
-async fn until_lost(api: &Api, id: &AgentId) {
-    let mut changes = pin!(api.connections.changes.stream(CancellationToken::new()));
+async fn until_lost(term: &Term, id: &AgentId) {
+    let mut changes = pin!(term.connections.changes.stream(CancellationToken::new()));
     while changes.next().await.is_some() {
-        let view = api.ask(false, |reply| Input::ViewAgent { reply, agent: id.clone() });
+        let view = term.ask(false, |reply| Input::ViewAgent { reply, agent: id.clone() });
         if matches!(view.await, Ok(Answer::Agent(None))) {
             return;
         }

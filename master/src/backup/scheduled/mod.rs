@@ -5,6 +5,7 @@
 //! To [`verify`] a backup works like a run, and the two take turns.
 
 mod agents;
+mod handle;
 mod metrics;
 mod repository;
 mod restore;
@@ -13,7 +14,8 @@ mod run;
 mod schedule;
 mod verify;
 
+pub(crate) use handle::Backups;
 pub(crate) use metrics::put_metrics;
-pub(crate) use repository::{CREDENTIALS_ID, Turns, destination_of};
+pub(crate) use repository::{CREDENTIALS_ID, destination_of};
 pub(crate) use routes::{PATHS, answer};
-pub(crate) use schedule::{plan_next_run, plan_next_verification, start_runs};
+pub(crate) use schedule::{plan_next_run, plan_next_verification};

@@ -11,8 +11,9 @@ use meros_restic::{Backup, Repository, Restic};
 use meros_runtime::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::api::Api;
+use super::Backups;
 use crate::objects::ObjectError;
+use crate::term::Term;
 
 /// The field of a destination's status that names the row of its credentials.
 pub(crate) const CREDENTIALS_ID: &str = "credentialsId";
@@ -57,27 +58,33 @@ pub(super) fn folder_of(Key { namespace, name, .. }: &Key) -> String {
     format!("{}/{name}", if namespace.is_empty() { "_cluster" } else { namespace })
 }
 
-pub(super) async fn of(api: &Api, key: &Key) -> Result<(Backup, Repository), ObjectError> {
+pub(super) async fn of(backups: &Backups, key: &Key) -> Result<(Backup, Repository), ObjectError> {
+    let term = &backups.term;
     // ACLs that were written before there were backups may let anybody define a destination.
-    let is_open = api.guard.authenticate(Realm::MasterReadWrite, None, None).is_ok_and(|anybody| {
-        api.guard.permits(&anybody, Action::GetEndpoint, authz::Object::Path("/masters/backup"))
-    });
-    if !(api.guard.is_cluster() || is_open && api.identity.address.ip().is_loopback()) {
+    let is_open =
+        term.guard.authenticate(Realm::MasterReadWrite, None, None).is_ok_and(|anybody| {
+            term.guard.permits(
+                &anybody,
+                Action::GetEndpoint,
+                authz::Object::Path("/masters/backup"),
+            )
+        });
+    if !(term.guard.is_cluster() || is_open && term.identity.address.ip().is_loopback()) {
         let why = "scheduled backups need masters and agents with --access cluster";
         return Err(ObjectError::Conflict(why.to_owned()));
     }
-    let (backup, (object, mut destination)) = api.objects().read(|it| {
+    let (backup, (object, mut destination)) = term.objects.read(|it| {
         let backup = it.table.get(key).and_then(|it| it.backup());
         let backup = backup.ok_or_else(|| ObjectError::Missing(key.clone()))?;
         destination_of(&it.table, key, &backup).map(|it| (backup, it))
     })?;
     let id = object.status[CREDENTIALS_ID].as_str().unwrap_or_default();
     destination.credentials =
-        serde_json::from_slice(&api.secrets.read(&object.key, id).await?).ok();
+        serde_json::from_slice(&backups.secrets.read(&object.key, id).await?).ok();
     Ok((backup, Repository { destination, folder: folder_of(key) }))
 }
 
 /// For the backups of the cluster, which no agent gets.
-pub(super) async fn on_this_host(api: &Api, repository: Repository) -> Result<Restic, String> {
-    Restic::new(repository, &api.identity.work_dir.join("restic-cache")).await
+pub(super) async fn on_this_host(term: &Term, repository: Repository) -> Result<Restic, String> {
+    Restic::new(repository, &term.identity.work_dir.join("restic-cache")).await
 }

@@ -17,9 +17,9 @@ use tracing::info;
 
 use super::agents;
 use super::routes::describe;
-use crate::api::Api;
 use crate::objects::ObjectError::{self, Conflict};
 use crate::objects::{Objects, Transaction};
+use crate::term::Term;
 use crate::volumes::lifecycle::{create_volume, delete_on};
 
 /// How long the claims of ended tasks may take to end.
@@ -46,23 +46,23 @@ pub(super) struct Wish {
 
 /// The caller may change the volume `key`.
 pub(super) async fn restore(
-    api: &Api,
+    term: &Term,
     repository: &Repository,
     key: Key,
     wish: &Wish,
 ) -> Result<Value, ObjectError> {
-    let agent = choose_agent(api, &key, wish).await.map_err(Conflict)?;
+    let agent = choose_agent(term, &key, wish).await.map_err(Conflict)?;
     let found: Found =
-        agents::order(api, &agent, repository, Work::List).await.map_err(Conflict)?;
+        agents::order(term, &agent, repository, Work::List).await.map_err(Conflict)?;
     let snapshot = choose_snapshot(&found.snapshots, wish).map_err(Conflict)?;
     check_latest(&found.snapshots, wish)?;
-    let (home, objects) = (Home { id: agent.id.to_string(), ..found.by }, api.objects().clone());
+    let (home, objects) = (Home { id: agent.id.to_string(), ..found.by }, term.objects.clone());
     let (old, had_data) = once_unused(&objects, &key, |it| reserve(it, &key, &home, wish)).await?;
 
     let id = uuid::Uuid::new_v4().simple().to_string();
     let volume = (key.namespace.clone(), key.name.clone());
     let work = Work::Restore { snapshot: snapshot.id.clone(), volume, id: id.clone() };
-    let () = agents::order(api, &agent, repository, work).await.map_err(Conflict)?;
+    let () = agents::order(term, &agent, repository, work).await.map_err(Conflict)?;
     let snapshot = describe(std::slice::from_ref(snapshot))[0].take();
     let answer = json!({"snapshot": snapshot, "agent": {"id": home.id, "hostname": home.hostname}});
     // A task of its own, so that a client that leaves doesn't leave the copy behind.
@@ -85,17 +85,17 @@ pub(super) async fn restore(
 }
 
 async fn choose_agent(
-    api: &Api,
+    term: &Term,
     key: &Key,
     wish: &Wish,
 ) -> Result<Arc<meros_master_core::AgentView>, String> {
-    let home = api.objects().read(|it| it.table.volume(&key.namespace, &key.name)?.agent);
+    let home = term.objects.read(|it| it.table.volume(&key.namespace, &key.name)?.agent);
     if let Some(home) = home.filter(|_| wish.agent.is_none())
-        && let Some(agent) = agents::connected(api, &home.id).await
+        && let Some(agent) = agents::connected(term, &home.id).await
     {
         return Ok(agent);
     }
-    let mut found = agents::find(api, wish.agent.as_deref()).await?;
+    let mut found = agents::find(term, wish.agent.as_deref()).await?;
     found.retain(|agent| !agent.spec.resources.is_empty());
     match &found[..] {
         [] => Err("the agent has no resources, so no task could use the volume there".to_owned()),

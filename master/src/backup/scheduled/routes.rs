@@ -14,22 +14,22 @@ use warp::reply::Response;
 
 use super::restore::{Wish, restore};
 use super::schedule::Task;
-use super::{agents, repository};
-use crate::api::Api;
+use super::{Backups, agents, repository};
 use crate::objects::ObjectError::{self, Conflict, Invalid};
 use crate::objects::Objects;
 use crate::request::Request;
 use crate::respond::{self, Rejection};
+use crate::term::Term;
 
 const RUN: &str = "/backups/run";
 const VERIFY: &str = "/backups/verify";
 const SNAPSHOTS: &str = "/backups/snapshots";
 pub(crate) const PATHS: [&str; 4] = [RUN, VERIFY, SNAPSHOTS, "/backups/restore"];
 
-pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Response {
+pub(crate) async fn answer(backups: &Backups, path: &str, request: Request) -> Response {
     let answer = tokio::select! {
-        answer = Box::pin(carry_out(api, path, request)) => answer,
-        () = api.networks.ended() => {
+        answer = Box::pin(carry_out(backups, path, request)) => answer,
+        () = backups.term.ended() => {
             let why = "this master leads no more: the next one repeats a run, but no restore";
             Err(Conflict(why.to_owned()).into())
         }
@@ -39,19 +39,24 @@ pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Response 
     })
 }
 
-async fn carry_out(api: &Api, path: &str, mut request: Request) -> Result<Value, Rejection> {
+async fn carry_out(
+    backups: &Backups,
+    path: &str,
+    mut request: Request,
+) -> Result<Value, Rejection> {
+    let term = &backups.term;
     let method = if path == SNAPSHOTS { "GET" } else { "POST" };
     if request.method != method {
         return Err(Rejection::method(method, &request.method));
     }
     let key = key_of(&request).map_err(Invalid)?;
-    check(api, &request, Action::ViewObject, &key)?;
+    check(term, &request, Action::ViewObject, &key)?;
     if request.method == Method::POST {
-        check(api, &request, Action::UpdateObject, &key)?;
+        check(term, &request, Action::UpdateObject, &key)?;
     }
-    api.objects().catch_up().await?;
-    let (backup, repository) = repository::of(api, &key).await?;
-    let is_paused = api.objects().read(|it| it.table.pause().is_some());
+    term.objects.catch_up().await?;
+    let (backup, repository) = repository::of(backups, &key).await?;
+    let is_paused = term.objects.read(|it| it.table.pause().is_some());
     if path == RUN && key.namespace.is_empty() && is_paused {
         let why = "this cluster is paused, and its state would become the latest backup of the one that it \
                    was restored from: unless this is a drill, run `meros master resume`";
@@ -59,11 +64,11 @@ async fn carry_out(api: &Api, path: &str, mut request: Request) -> Result<Value,
     }
     if path == RUN || path == VERIFY {
         let task = if path == RUN { Task::Save } else { Task::Verify };
-        return Ok(json!(run_now(api.objects(), &key, task).await?));
+        return Ok(json!(run_now(&term.objects, &key, task).await?));
     }
-    let _turn = api.backup_turns.take(&key.namespace).await;
+    let _turn = backups.turns.take(&key.namespace).await;
     if path == SNAPSHOTS {
-        let all = snapshots(api, &key, &backup, repository, request.query.filled("agent")).await;
+        let all = snapshots(term, &key, &backup, repository, request.query.filled("agent")).await;
         return Ok(describe(&all.map_err(Conflict)?));
     }
     if key.namespace.is_empty() {
@@ -73,8 +78,8 @@ async fn carry_out(api: &Api, path: &str, mut request: Request) -> Result<Value,
         .map_err(|error| Invalid(format!("the body is invalid: {error}")))?;
     let volume = Key::of::<Volume>(&key.namespace, wish.to.as_ref().unwrap_or(&wish.volume));
     meros_volumes::check_name(&volume.name).map_err(Invalid)?;
-    check(api, &request, Action::UpdateObject, &volume)?;
-    Ok(restore(api, &repository, volume, &wish).await?)
+    check(term, &request, Action::UpdateObject, &volume)?;
+    Ok(restore(term, &repository, volume, &wish).await?)
 }
 
 fn key_of(Request { query, .. }: &Request) -> Result<Key, String> {
@@ -87,11 +92,11 @@ fn key_of(Request { query, .. }: &Request) -> Result<Key, String> {
     })
 }
 
-fn check(api: &Api, request: &Request, action: Action, key: &Key) -> Result<(), ObjectError> {
+fn check(term: &Term, request: &Request, action: Action, key: &Key) -> Result<(), ObjectError> {
     let namespace = Some(key.namespace.as_str()).filter(|it| !it.is_empty());
     let object = authz::Object::Stored { kind: &key.kind, namespace, name: &key.name };
     let refusal = || ObjectError::Forbidden(not_authorized(&format!("use the {key}"), action));
-    api.guard.permits(&request.caller, action, object).then_some(()).ok_or_else(refusal)
+    term.guard.permits(&request.caller, action, object).then_some(()).ok_or_else(refusal)
 }
 
 /// Returns the status after a task that began after this call.
@@ -152,22 +157,23 @@ pub(super) fn describe(all: &[Snapshot]) -> Value {
 }
 
 async fn snapshots(
-    api: &Api,
+    term: &Term,
     key: &Key,
     backup: &Backup,
     repository: meros_restic::Repository,
     agent: Option<&str>,
 ) -> Result<Vec<Snapshot>, String> {
     if key.namespace.is_empty() {
-        return repository::on_this_host(api, repository).await?.snapshots().await;
+        return repository::on_this_host(term, repository).await?.snapshots().await;
     }
     // Other agents may lack restic or the directory.
-    let homes = api.objects().read(|it| {
+    let homes = term.objects.read(|it| {
         let names = it.table.volumes_of_backup(&key.namespace, backup).into_iter();
         Vec::from_iter(names.filter_map(|name| it.table.volume(&key.namespace, &name)?.agent))
     });
-    let all = agents::find(api, agent).await?;
+    let all = agents::find(term, agent).await?;
     let home = all.iter().find(|it| homes.iter().any(|home| home.id == it.id.as_str()));
-    let found: Found = agents::order(api, home.unwrap_or(&all[0]), &repository, Work::List).await?;
+    let found: Found =
+        agents::order(term, home.unwrap_or(&all[0]), &repository, Work::List).await?;
     Ok(found.snapshots)
 }

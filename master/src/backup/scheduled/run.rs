@@ -15,9 +15,9 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::schedule::RETRY_PAUSE;
-use super::{agents, plan_next_run, repository};
-use crate::api::Api;
+use super::{Backups, agents, plan_next_run, repository};
 use crate::objects::Transaction;
+use crate::term::Term;
 
 /// Of the snapshots that a run has deleted of a volume, the status names so many.
 const DELETED_NAMED_MAX: usize = 5;
@@ -28,9 +28,9 @@ const REPEAT_AFTER: Duration = Duration::from_secs(300);
 type Outcomes = Result<BTreeMap<String, Result<Outcome, String>>, String>;
 
 /// Returns when the result is stored.
-pub(super) async fn run(api: &Api, key: &Key) {
+pub(super) async fn run(backups: &Backups, key: &Key) {
     let began = Clock::start().now().wall;
-    let outcomes = save_all(api, key).await;
+    let outcomes = save_all(backups, key).await;
     match error_of(&outcomes) {
         Some(reason) => warn!(backup = %key, reason, "a backup has failed"),
         None => info!(backup = %key, "made a backup"),
@@ -40,23 +40,24 @@ pub(super) async fn run(api: &Api, key: &Key) {
             info!(backup = %key, volume, id = snapshot.id, time = snapshot.time, "deleted a snapshot");
         }
     }
-    while api.objects().change(|it| Ok(record(it, key, began, &outcomes))).await.is_err() {
+    while backups.term.objects.change(|it| Ok(record(it, key, began, &outcomes))).await.is_err() {
         sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn save_all(api: &Api, key: &Key) -> Outcomes {
-    let (backup, repository) = repository::of(api, key).await.map_err(|it| it.to_string())?;
+async fn save_all(backups: &Backups, key: &Key) -> Outcomes {
+    let term = &backups.term;
+    let (backup, repository) = repository::of(backups, key).await.map_err(|it| it.to_string())?;
     let limit = Duration::from_secs(backup.timeout_seconds.into());
     let late = |_| Err(format!("it took longer than {}", spans::text(limit)));
-    let status = api.objects().read(|it| it.table.get(key).map(|it| it.backup_status()));
+    let status = term.objects.read(|it| it.table.get(key).map(|it| it.backup_status()));
     let status = status.unwrap_or_default();
     if key.namespace.is_empty() {
         let policy = policy_of(&backup, &status, CLUSTER);
-        let saved = timeout(limit, save_cluster(api, policy, repository)).await;
+        let saved = timeout(limit, save_cluster(term, policy, repository)).await;
         return Ok([(CLUSTER.to_owned(), saved.unwrap_or_else(late))].into());
     }
-    let names = api.objects().read(|it| it.table.volumes_of_backup(&key.namespace, &backup));
+    let names = term.objects.read(|it| it.table.volumes_of_backup(&key.namespace, &backup));
     if names.len() > BACKUP_VOLUMES_MAX {
         return Err(format!("it has more than {BACKUP_VOLUMES_MAX} volumes"));
     }
@@ -64,7 +65,8 @@ async fn save_all(api: &Api, key: &Key) -> Outcomes {
     for name in names {
         let volume = Key::of::<Volume>(&key.namespace, &name);
         let policy = policy_of(&backup, &status, &name);
-        let saved = timeout(limit, save_volume(api, &backup, policy, &repository, &volume)).await;
+        let saved =
+            timeout(limit, save_volume(backups, &backup, policy, &repository, &volume)).await;
         outcomes.insert(name, saved.unwrap_or_else(late));
     }
     Ok(outcomes)
@@ -82,14 +84,15 @@ fn policy_of(backup: &Backup, status: &Status, volume: &str) -> Policy {
 }
 
 async fn save_volume(
-    api: &Api,
+    backups: &Backups,
     backup: &Backup,
     policy: Policy,
     repository: &Repository,
     key: &Key,
 ) -> Result<Outcome, String> {
+    let term = &backups.term;
     let (volume, rules) =
-        api.objects().read(|it| (it.table.get(key).cloned(), it.table.rules(&key.namespace)));
+        term.objects.read(|it| (it.table.get(key).cloned(), it.table.rules(&key.namespace)));
     let volume = volume.ok_or("there is no such volume")?;
     let status = volume.volume_status();
     if status.generation == 0 {
@@ -99,8 +102,8 @@ async fn save_volume(
         return Err("several agents use it, and its commands can run only on one".to_owned());
     }
     let home = status.agent.map(|it| it.id).or(status.claims.first().map(|it| it.agent.clone()));
-    let agent = agents::wait_for(api, home.as_deref()).await?;
-    let grant = api.secrets.grant_by_name(&agent.id, key).await.map_err(|it| it.to_string())?;
+    let agent = agents::wait_for(term, home.as_deref()).await?;
+    let grant = backups.secrets.grant_by_name(&agent.id, key).await.map_err(|it| it.to_string())?;
     let (keep, verify_cron) = (BTreeMap::new(), String::new());
     let work = Work::Save {
         volume: key.name.clone(),
@@ -109,31 +112,32 @@ async fn save_volume(
         backup: Box::new(Backup { keep, verify_cron, may_shrink: false, ..backup.clone() }),
         policy: Some(Policy { created: Some(volume.created.clone()), ..policy }),
     };
-    agents::order(api, &agent, repository, work).await
+    agents::order(term, &agent, repository, work).await
 }
 
 async fn save_cluster(
-    api: &Api,
+    term: &Term,
     policy: Policy,
     repository: Repository,
 ) -> Result<Outcome, String> {
     // Without one it would lack the secrets, and agents with the same destination could read the authority's key.
-    if !api.masters.read_state(|it| it.state().recovery_key().is_some()).unwrap_or(false) {
+    if !term.masters.read_state(|it| it.state().recovery_key().is_some()).unwrap_or(false) {
         return Err("it needs a recovery key: `meros master recovery-key` creates one".to_owned());
     }
-    let cluster = api.masters.read_state(|it| it.state().cluster().map(|it| it.id.to_string()));
+    let cluster = term.masters.read_state(|it| it.state().cluster().map(|it| it.id.to_string()));
     let policy = Policy { created: cluster.ok().flatten(), ..policy };
     let saving = async {
-        let restic = repository::on_this_host(api, repository).await?;
+        let restic = repository::on_this_host(term, repository).await?;
         let history = restic.prepare(CLUSTER).await?;
-        let made = crate::backup::of(&api.masters, Some(&api.store), &api.identity.work_dir).await;
+        let made =
+            crate::backup::of(&term.masters, Some(&term.store), &term.identity.work_dir).await;
         let (data, _) = made.map_err(|it| it.to_string())?;
         let new =
             history.next(&policy, Contents { bytes: data.len() as u64, is_unprepared: false });
         let saved = restic.save_file(&new, repository::CLUSTER_FILE, &data).await?;
         Ok(restic.conclude(history, &policy, new, saved).await)
     };
-    saving.await.map_err(|why: String| format!("on {}: {why}", api.identity.for_clients))
+    saving.await.map_err(|why: String| format!("on {}: {why}", term.identity.for_clients))
 }
 
 fn error_of(outcomes: &Outcomes) -> Option<String> {

@@ -16,8 +16,8 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Turns;
-use crate::api::Api;
+use super::Backups;
+use super::repository::Turns;
 
 /// A run is overdue at the schedule's next time, but not before it has taken so long.
 const OVERDUE_MIN: Duration = Duration::from_secs(600);
@@ -112,19 +112,19 @@ fn time_after(
 }
 
 /// Works while this master leads. Removing a backup ends its run.
-pub(crate) async fn start_runs(api: Arc<Api>) {
+pub(crate) async fn start_runs(backups: Arc<Backups>) {
     let (turns, mut all) = (Arc::new(Turns::default()), BTreeMap::new());
     let wake = |all: &mut BTreeMap<_, _>, key: &Key| {
         let (changed, _) = all.entry(key.clone()).or_insert_with(|| {
             let changed = Arc::new(Notify::new());
             let task =
-                follow(Arc::clone(&api), Arc::clone(&turns), key.clone(), Arc::clone(&changed));
+                follow(Arc::clone(&backups), Arc::clone(&turns), key.clone(), Arc::clone(&changed));
             (changed, AbortOnDropHandle::new(tokio::spawn(task)))
         });
         changed.notify_one();
     };
     loop {
-        let (keys, mut events) = api.objects().subscribe(|it| {
+        let (keys, mut events) = backups.term.objects.subscribe(|it| {
             all.retain(|key, _| it.table.get(key).is_some());
             Vec::from_iter(it.table.backups().map(|it| it.key.clone()))
         });
@@ -141,10 +141,11 @@ pub(crate) async fn start_runs(api: Arc<Api>) {
     }
 }
 
-async fn follow(api: Arc<Api>, turns: Arc<Turns>, key: Key, changed: Arc<Notify>) {
+async fn follow(backups: Arc<Backups>, turns: Arc<Turns>, key: Key, changed: Arc<Notify>) {
     // The task that is due, or else how long to wait.
     let due_task = || {
-        let (start, task) = api.objects().read(|it| next_task(&it.table, &key)).ok_or(SLEEP_MAX)?;
+        let (start, task) =
+            backups.term.objects.read(|it| next_task(&it.table, &key)).ok_or(SLEEP_MAX)?;
         match start.as_nanos().saturating_sub(Clock::start().now().wall.as_nanos()) {
             0 => Ok(task),
             left => Err(Duration::from_nanos(left).min(SLEEP_MAX)),
@@ -154,13 +155,13 @@ async fn follow(api: Arc<Api>, turns: Arc<Turns>, key: Key, changed: Arc<Notify>
         if let Err(time_left) = due_task() {
             // Either way it is looked up again.
             let _ = timeout(time_left, changed.notified()).await;
-        } else if api.objects().catch_up().await.is_err() {
+        } else if backups.term.objects.catch_up().await.is_err() {
             sleep(RETRY_PAUSE).await;
         } else {
             let _turn = turns.take(&key.namespace).await;
             match due_task() {
-                Ok(Task::Save) => super::run::run(&api, &key).await,
-                Ok(Task::Verify) => super::verify::verify(&api, &key).await,
+                Ok(Task::Save) => super::run::run(&backups, &key).await,
+                Ok(Task::Verify) => super::verify::verify(&backups, &key).await,
                 Err(_) => {}
             }
         }

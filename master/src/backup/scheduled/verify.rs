@@ -16,41 +16,42 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::schedule::RETRY_PAUSE;
-use super::{agents, plan_next_verification, repository};
-use crate::api::Api;
+use super::{Backups, agents, plan_next_verification, repository};
 use crate::objects::Transaction;
+use crate::term::Term;
 
 /// The snapshot that was restored for each volume.
 type Verified = Result<BTreeMap<String, Saved>, String>;
 
 /// Returns when the result is stored.
-pub(super) async fn verify(api: &Api, key: &Key) {
+pub(super) async fn verify(backups: &Backups, key: &Key) {
     let began = Clock::start().now().wall;
-    let verified = verify_all(api, key).await;
+    let verified = verify_all(backups, key).await;
     match &verified {
         Err(reason) => warn!(backup = %key, reason, "the verification of a backup has failed"),
         Ok(_) => info!(backup = %key, "verified a backup"),
     }
-    while api.objects().change(|it| Ok(record(it, key, began, &verified))).await.is_err() {
+    while backups.term.objects.change(|it| Ok(record(it, key, began, &verified))).await.is_err() {
         sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn verify_all(api: &Api, key: &Key) -> Verified {
-    let (backup, repository) = repository::of(api, key).await.map_err(|it| it.to_string())?;
+async fn verify_all(backups: &Backups, key: &Key) -> Verified {
+    let term = &backups.term;
+    let (backup, repository) = repository::of(backups, key).await.map_err(|it| it.to_string())?;
     let limit = Duration::from_secs(backup.timeout_seconds.into());
     let late = |_| Err(format!("it took longer than {}", spans::text(limit)));
     if key.namespace.is_empty() {
-        let verifying = timeout(limit, verify_cluster(api, &key.name, repository));
+        let verifying = timeout(limit, verify_cluster(term, &key.name, repository));
         return Ok([(CLUSTER.to_owned(), verifying.await.unwrap_or_else(late)?)].into());
     }
-    let names = api.objects().read(|it| it.table.volumes_of_backup(&key.namespace, &backup));
+    let names = term.objects.read(|it| it.table.volumes_of_backup(&key.namespace, &backup));
     if names.len() > BACKUP_VOLUMES_MAX {
         return Err(format!("it has more than {BACKUP_VOLUMES_MAX} volumes"));
     }
     let (mut restored, mut checked) = (BTreeMap::new(), BTreeSet::new());
     for name in names {
-        let verifying = verify_volume(api, &repository, &key.namespace, &name, &mut checked);
+        let verifying = verify_volume(term, &repository, &key.namespace, &name, &mut checked);
         let saved = timeout(limit, verifying).await.unwrap_or_else(late);
         restored.insert(name.clone(), saved.map_err(|why| format!("{name}: {why}"))?);
     }
@@ -59,32 +60,32 @@ async fn verify_all(api: &Api, key: &Key) -> Verified {
 
 /// `checked` has the agents that have read the whole repository.
 async fn verify_volume(
-    api: &Api,
+    term: &Term,
     repository: &Repository,
     namespace: &str,
     name: &str,
     checked: &mut BTreeSet<AgentId>,
 ) -> Result<Saved, String> {
-    let home = api.objects().read(|it| it.table.volume(namespace, name)?.agent);
+    let home = term.objects.read(|it| it.table.volume(namespace, name)?.agent);
     // The snapshots matter most when the volume's agent is lost.
-    let agent = match agents::wait_for(api, home.as_ref().map(|it| it.id.as_str())).await {
-        Err(_) if home.is_some() => agents::wait_for(api, None).await?,
+    let agent = match agents::wait_for(term, home.as_ref().map(|it| it.id.as_str())).await {
+        Err(_) if home.is_some() => agents::wait_for(term, None).await?,
         found => found?,
     };
     // Each host may have another directory at that path.
     let is_checked_elsewhere = !checked.is_empty() && !repository.destination.is_directory();
     if !is_checked_elsewhere && checked.insert(agent.id.clone()) {
-        let () = agents::order(api, &agent, repository, Work::Check).await?;
+        let () = agents::order(term, &agent, repository, Work::Check).await?;
     }
-    agents::order(api, &agent, repository, Work::TryRestore { volume: name.to_owned() }).await
+    agents::order(term, &agent, repository, Work::TryRestore { volume: name.to_owned() }).await
 }
 
 /// The masters lack the recovery key, so they can check only that the encrypted file is whole.
-async fn verify_cluster(api: &Api, name: &str, repository: Repository) -> Result<Saved, String> {
-    let scratch = api.identity.work_dir.join("restic-scratch").join(name);
+async fn verify_cluster(term: &Term, name: &str, repository: Repository) -> Result<Saved, String> {
+    let scratch = term.identity.work_dir.join("restic-scratch").join(name);
     let failed = |error: std::io::Error| format!("{}: {error}", scratch.display());
     let verifying = async {
-        let restic = repository::on_this_host(api, repository).await?;
+        let restic = repository::on_this_host(term, repository).await?;
         restic.check().await?;
         let latest = restic.latest(CLUSTER).await?;
         // An interrupted verification may have left a file.
@@ -100,7 +101,7 @@ async fn verify_cluster(api: &Api, name: &str, repository: Repository) -> Result
     let verified = verifying.await;
     // It only takes space.
     let _ = tokio::fs::remove_dir_all(&scratch).await;
-    verified.map_err(|why: String| format!("on {}: {why}", api.identity.for_clients))
+    verified.map_err(|why: String| format!("on {}: {why}", term.identity.for_clients))
 }
 
 fn record(

@@ -30,11 +30,6 @@ fn open(dir: &Path, limits: &Limits) -> (StoreHandle, Ended) {
     start(dir, member_info(&address), limits.clone()).expect("it starts")
 }
 
-/// A store for tests that don't use it.
-pub(crate) fn single_member() -> StoreHandle {
-    open(tempfile::tempdir().expect("a folder").path(), &Limits::default()).0
-}
-
 async fn stop((handle, ended): (StoreHandle, Ended)) {
     handle.stop().await;
     ended.await.expect("no panic").expect("it stops in order");

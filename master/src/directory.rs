@@ -19,8 +19,13 @@ use meros_web::front::Announcement;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::api::Api;
 use crate::request::Request;
+use crate::term::Term;
+
+/// The default names of the two frameworks. Only these have the usual paths and the cluster's pages: with any
+/// other choice, the order in which frameworks subscribe would decide which one gets a change.
+pub(crate) const MARATHON: &str = "marathon";
+pub(crate) const BATCH: &str = "batch";
 
 /// The most frameworks with an API.
 const FORWARDED_FRAMEWORKS_MAX: usize = 64;
@@ -31,10 +36,10 @@ const AGENTS_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// How a role is reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Route {
-    pub(super) peer: Peer,
-    pub(super) address: String,
-    pub(super) audience: Audience,
+pub(crate) struct Route {
+    pub(crate) peer: Peer,
+    pub(crate) address: String,
+    pub(crate) audience: Audience,
 }
 
 pub(crate) struct Directory {
@@ -91,12 +96,12 @@ impl Directory {
         async move { frameworks.changed().await.unwrap_or_default() }
     }
 
-    pub(super) fn framework(&self, name: &str) -> Option<Route> {
+    pub(crate) fn framework(&self, name: &str) -> Option<Route> {
         self.frameworks.borrow().get(name).cloned()
     }
 
     /// The same, but waits for a framework that may be on its way to this master.
-    pub(super) async fn expected_framework(&self, name: &str) -> Option<Route> {
+    pub(crate) async fn expected_framework(&self, name: &str) -> Option<Route> {
         let mut frameworks = self.frameworks.subscribe();
         let subscribed = frameworks.wait_for(|all| all.contains_key(name));
         // Either way it is looked up.
@@ -105,7 +110,7 @@ impl Directory {
     }
 
     /// Completes when another process leads the framework `name`.
-    pub(super) fn moved(
+    pub(crate) fn moved(
         &self,
         name: &str,
         route: &Route,
@@ -120,10 +125,10 @@ impl Directory {
 
     /// # Errors
     /// Why nothing is forwarded to it.
-    pub(super) async fn agent(&self, api: &Api, id: &str) -> Result<Route, String> {
+    pub(crate) async fn agent(&self, term: &Term, id: &str) -> Result<Route, String> {
         let missing = || format!("The agent {id:.100} is not registered");
         let parsed = AgentId::parse(id).map_err(|_| missing())?;
-        let agent = self.registered(api, parsed).await?.ok_or_else(missing)?;
+        let agent = self.registered(term, parsed).await?.ok_or_else(missing)?;
         let address = agent.spec.pid.rsplit('@').next().and_then(|it| it.parse().ok());
         let address = address.ok_or_else(missing)?;
         let certified = agent.spec.tls.map(|_| Peer::Agent(agent.id.clone()));
@@ -133,7 +138,7 @@ impl Directory {
         Ok(Route { peer, address: address.to_string(), audience: Audience::Agent(address) })
     }
 
-    async fn registered(&self, api: &Api, id: AgentId) -> Result<Option<Arc<AgentView>>, String> {
+    async fn registered(&self, term: &Term, id: AgentId) -> Result<Option<Arc<AgentView>>, String> {
         let mut known = self.agents.lock().await;
         if known.0.elapsed() >= AGENTS_AGE_MAX {
             *known = (Instant::now(), BTreeMap::new());
@@ -142,7 +147,7 @@ impl Directory {
             return Ok(Some(Arc::clone(agent)));
         }
         drop(known);
-        let asked = api.ask(false, |reply| Input::ViewAgent { reply, agent: id.clone() }).await;
+        let asked = term.ask(false, |reply| Input::ViewAgent { reply, agent: id.clone() }).await;
         let Ok(Answer::Agent(agent)) = asked else { return Err("The master is busy".to_owned()) };
         self.agents.lock().await.1.extend(agent.clone().map(|it| (id, it)));
         Ok(agent)

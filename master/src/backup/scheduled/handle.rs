@@ -1,0 +1,24 @@
+//! What runs and requests share during one term.
+
+use std::sync::Arc;
+
+use super::repository::Turns;
+use super::schedule::start_runs;
+use crate::secrets::Secrets;
+use crate::term::Term;
+
+pub(crate) struct Backups {
+    pub(super) term: Arc<Term>,
+    pub(super) secrets: Arc<Secrets>,
+    /// For users' restores and lists of snapshots.
+    pub(super) turns: Turns,
+}
+
+impl Backups {
+    /// Runs each backup when it is due, until the term ends.
+    pub(crate) fn start(term: &Arc<Term>, secrets: Arc<Secrets>) -> Arc<Self> {
+        let backups = Arc::new(Self { term: Arc::clone(term), secrets, turns: Turns::default() });
+        term.spawn(start_runs(Arc::clone(&backups)));
+        backups
+    }
+}
