@@ -12,6 +12,8 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{Either, Full};
 use meros_access::audit::{self, Kind};
 use meros_access::{Guard, Refusal};
+use meros_master_term::callers::{Admitted, grpc_status};
+use meros_master_term::request::is_read;
 use meros_plugin_api::authn::Realm;
 use meros_proto::caller::Caller;
 use meros_runtime::server::Connection;
@@ -20,11 +22,9 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::api_tokens::TokenCheck;
-use crate::callers::{Admitted, grpc_status};
 use crate::front::{self, session};
 use crate::namespaces::{Counted, OpenRequests, Place};
 use crate::paths::{ENDPOINTS, STATE_STORE, canonical, is_grpc};
-use crate::request::is_read;
 use crate::sso;
 
 #[derive(Clone)]

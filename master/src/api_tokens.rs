@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use meros_access::api_token::{self, ApiTokens};
 use meros_access::{Refusal, Subject};
+use meros_master_term::objects::Objects;
 use meros_objects::kinds::identity_provider::IdentityProvider;
 use meros_objects::kinds::token::Token;
 use meros_objects::kinds::user_group::UserGroup;
@@ -19,8 +20,6 @@ use meros_runtime::clock::Clock;
 use meros_runtime::revocation;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::objects::Objects;
 
 const LEASE: Duration = Duration::from_secs(4);
 /// The pause between renewals, unless a request waits for one.

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use meros_master_core::PatternLimits;
 use meros_master_core::allocator::Sorter;
+use meros_master_term::identity::Identity;
+use meros_master_term::trust::NAMES_MAX;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_plugin_api::secret_resolver::SecretResolver;
 use meros_proto::ids::MasterId;
@@ -21,9 +23,7 @@ use meros_runtime::tls::token::Invitation;
 use meros_runtime::{host_name, logging};
 
 use crate::flags::{Flags, Tls};
-use crate::identity::Identity;
 use crate::limits::{Percent, RateLimit};
-use crate::trust::NAMES_MAX;
 
 /// What [`crate::run`] needs.
 #[derive(Debug, Clone)]

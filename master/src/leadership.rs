@@ -9,6 +9,12 @@ use std::thread::JoinHandle;
 
 use meros_access::Guard;
 use meros_master_core::{Answer, Config as CoreConfig, FaultDomain, Input, Master, TrustOrder};
+use meros_master_term::connections::Connections;
+use meros_master_term::directory::Directory;
+use meros_master_term::log::raft::{LeaderLog, Membership, Node, RaftStatus, Registry};
+use meros_master_term::metrics::Counters;
+use meros_master_term::store::StoreHandle;
+use meros_master_term::{Lease, Term, trust};
 use meros_proto::ids::MasterId;
 use meros_proto::link::agent_link_server::AgentLinkServer;
 use meros_runtime::client::role::RoleClient;
@@ -26,22 +32,16 @@ use crate::api::views::{ViewSource, Views};
 use crate::api::{self, Api};
 use crate::backup::scheduled::Backups;
 use crate::config::Config;
-use crate::connections::Connections;
-use crate::directory::Directory;
 use crate::gateway::{self, Gateways};
 use crate::limits::RateLimit;
-use crate::log::raft::{LeaderLog, Membership, Node, RaftStatus, Registry};
-use crate::metrics::Counters;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::{self, Networks};
 use crate::secrets::Secrets;
 use crate::server::{AgentHandler, Handlers};
 use crate::services::{self, Hub};
-use crate::store::StoreHandle;
-use crate::term::{Lease, Term};
 use crate::usage::{self, Usage};
+use crate::volumes;
 use crate::whitelist::Whitelist;
-use crate::{trust, volumes};
 
 /// The largest message of an agent: a registration with tens of thousands of tasks.
 const LINK_MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -82,7 +82,7 @@ impl Leadership {
         let now = Clock::start().now();
         let id = MasterId::parse(&uuid::Uuid::new_v4().to_string()).expect("a UUID is a valid id");
         let identity = Arc::new(config.identity(id.clone(), port, now.wall));
-        let counters = Arc::new(Counters::new());
+        let counters = Arc::new(Counters::default());
         let connections = Arc::new(Connections::new(Arc::clone(&counters)));
         let (seed, _) = uuid::Uuid::new_v4().as_u64_pair();
         let core_config = core_config(id, registry_version, config);

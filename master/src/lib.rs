@@ -23,13 +23,7 @@ mod run;
 mod standby;
 mod succession;
 
-mod identity;
-mod log;
-mod trust;
-
-mod connections;
 mod server;
-mod watchers;
 mod whitelist;
 
 mod admission;
@@ -40,29 +34,17 @@ mod front;
 mod gateway;
 mod namespaces;
 mod networks;
-mod objects;
 mod plugins;
 mod secrets;
 mod sso;
-mod store;
 mod usage;
 mod volumes;
 
-mod callers;
 mod controllers;
-mod convert;
-mod directory;
-mod low_priority;
-mod metrics;
 mod object_routes;
 mod object_users;
-mod own_calls;
 mod paths;
-mod request;
-mod respond;
 mod standalone_log;
-mod term;
-mod viewer;
 
 pub mod services;
 pub mod translate;
@@ -71,8 +53,8 @@ pub use api::has_endpoint;
 pub use config::{Config, ConfigError};
 pub use flags::{Flags, Tls};
 pub use limits::{Percent, RateLimit};
-pub use log::{LogError, StorageError};
+pub use meros_master_term::log::{LogError, StorageError};
+pub use meros_master_term::store::StoreError;
 pub use meros_runtime::server::Bound;
 pub use run::{RunError, run};
 pub use standalone_log::StandaloneLog;
-pub use store::StoreError;

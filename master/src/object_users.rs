@@ -2,6 +2,8 @@
 
 use futures_util::future::BoxFuture;
 use meros_master_core::{Answer, Input, Task};
+use meros_master_term::convert::kept;
+use meros_master_term::log::raft::redirect_to_leader;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_pool::NetworkPool;
@@ -13,8 +15,6 @@ use meros_secrets::{places, split_grant};
 use tonic::Status;
 
 use crate::api::Api;
-use crate::convert::kept;
-use crate::log::raft::redirect_to_leader;
 use crate::secrets::FindUser;
 
 impl FindUser for Api {

@@ -2,14 +2,13 @@
 
 use http::StatusCode;
 use meros_access::{Guard, not_authorized};
+use meros_master_term::request::{self, Request, is_read};
+use meros_master_term::respond::{self, json};
 use meros_plugin_api::authz::{Action, Object};
 use meros_plugin_host::Host;
 use warp::Filter;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
-
-use crate::request::{self, Request, is_read};
-use crate::respond::{self, json};
 
 pub(crate) const PATH: &str = "/plugins";
 

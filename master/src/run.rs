@@ -10,6 +10,13 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use meros_access::{Audience, Guard, GuardError};
 use meros_master_raft::RequestError;
 use meros_master_store::Limits;
+use meros_master_term::log::LogError;
+use meros_master_term::log::raft::{
+    self, MasterAddress, MemberInfo, Node, RaftService, RaftStatus, Registry,
+};
+use meros_master_term::objects::Objects;
+use meros_master_term::store::{self, ReservedRows, StoreError, StoreHandle};
+use meros_master_term::trust::{self, CertificateRenewer, EnrolmentService, Revocations};
 use meros_plugin_api::Plugins;
 use meros_plugin_host::{Host, Point};
 use meros_proto::ids::MasterId;
@@ -36,17 +43,12 @@ use crate::admission::Admission;
 use crate::api_tokens::TokenCheck;
 use crate::config::Config;
 use crate::leadership::{EndReason, Leadership};
-use crate::log::LogError;
-use crate::log::raft::{self, MasterAddress, MemberInfo, Node, RaftService, RaftStatus, Registry};
 use crate::object_routes::ObjectRoutes;
-use crate::objects::Objects;
 use crate::secrets::{self, PeerService, Secrets};
 use crate::server::{AgentHandler, Handlers, SharedHandlers};
 use crate::services::{self, Hub};
 use crate::sso::{self, SignOn};
 use crate::standby::Standby;
-use crate::store::{self, ReservedRows, StoreError, StoreHandle};
-use crate::trust::{self, CertificateRenewer, EnrolmentService, Revocations};
 
 /// The largest message of another master: one log entry, which contains up to a megabyte or one
 /// operation.
@@ -240,7 +242,7 @@ async fn run_role(
     let following = AbortOnDropHandle::new(tokio::spawn(async {
         tokio::join!(following, OptionFuture::from(checking));
     }));
-    let paused = crate::objects::pause_if_restored(&objects, work_dir.path()).await;
+    let paused = meros_master_term::objects::pause_if_restored(&objects, work_dir.path()).await;
     paused.map_err(|error| RunError::Objects(error.to_string()))?;
     let member = meros_access::Member {
         audience: Audience::Master,

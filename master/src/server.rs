@@ -12,6 +12,10 @@ use http::header::{AUTHORIZATION, HeaderValue};
 use http::{Method, Request};
 use http_body_util::{BodyExt, Either};
 use hyper::body::Incoming;
+use meros_master_term::log::raft::{
+    LeaderAddress, MasterAddress, Node, Registry, redirect_to_leader,
+};
+use meros_master_term::trust::Revocations;
 use meros_proto::versions::{LOST_HEADER, MASTERS_HEADER};
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Connection, Listener};
@@ -29,10 +33,8 @@ use warp::reply::Response;
 
 use crate::admission::Admission;
 use crate::front::session;
-use crate::log::raft::{LeaderAddress, MasterAddress, Node, Registry, redirect_to_leader};
 use crate::paths::{ENDPOINTS, STATE_STORE, canonical, is_grpc};
 use crate::sso::{self, SignOn};
-use crate::trust::Revocations;
 use crate::usage::SAMPLING;
 use crate::{object_routes, plugins, succession};
 

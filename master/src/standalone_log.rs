@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 
 use meros_master_core::registry::{Op, VERSION};
+use meros_master_term::log::raft::{self, LeaderLog, MasterAddress, MemberInfo, RaftStatus};
 use meros_runtime::durable::Durable;
 use meros_runtime::work_dir::WorkDir;
 use tokio::sync::watch;
 
-use crate::log::raft::{self, LeaderLog, MasterAddress, MemberInfo, RaftStatus};
 use crate::run::RunError;
 
 /// Commits the core's operations like a single master.

@@ -10,6 +10,11 @@ use std::time::Instant;
 use http::StatusCode;
 use http::header::{HeaderValue, LOCATION};
 use meros_access::{Guard, Subject, not_authorized};
+use meros_master_term::identity::Identity;
+use meros_master_term::log::raft::LeaderAddress;
+use meros_master_term::metrics::METRICS;
+use meros_master_term::request::{self, Request, is_read};
+use meros_master_term::respond::{self, json};
 use meros_objects::Policy;
 use meros_plugin_api::authz::{Action, Object};
 use meros_runtime::client::role::RoleClient;
@@ -20,12 +25,7 @@ use warp::reply::Response;
 use crate::api::legacy::{self, metrics, version};
 use crate::api::{files, logging};
 use crate::front::{self, Target};
-use crate::identity::Identity;
-use crate::log::raft::LeaderAddress;
-use crate::metrics::METRICS;
 use crate::paths::canonical;
-use crate::request::{self, Request, is_read};
-use crate::respond::{self, json};
 
 #[derive(Clone)]
 pub(crate) struct Standby {

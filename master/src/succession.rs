@@ -1,14 +1,13 @@
 //! Tells clients when a leader was replaced. See [`meros_proto::succession`].
 
 use http::{HeaderMap, StatusCode};
+use meros_master_term::log::raft::RaftStatus;
+use meros_master_term::respond;
 use meros_proto::succession::{HOLD, TERM_HEADER, term_in_query};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use warp::reply::Response;
-
-use crate::log::raft::RaftStatus;
-use crate::respond;
 
 /// Answers when a leader of a later term than the query's is known, or the wait is over.
 pub(crate) async fn answer(

@@ -5,4 +5,4 @@ pub use crate::agents::incoming::{AgentInput, InvalidMessage, parse as from_agen
 pub use crate::agents::outgoing::message as to_agent;
 pub use crate::api::calls::{CheckedCall, MayRunAs, check as from_scheduler};
 pub use crate::api::scheduler_events::event as to_scheduler;
-pub use crate::log::raft::entry::{of as to_log, read as from_log};
+pub use meros_master_term::log::raft::entry::{of as to_log, read as from_log};

@@ -5,6 +5,7 @@ use meros_master_core::{
     AgentRegister, AgentSpec, ExecutorReport, ExecutorSpec, FrameworkReport, FrameworkSpec, Input,
     LinkRef, OperationReport, OperationStatus, StatusReport, TaskReport,
 };
+use meros_master_term::metrics::Counter;
 use meros_proto::caller::Caller;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId};
 use meros_proto::link::{self, from_agent};
@@ -13,8 +14,6 @@ use meros_proto::task_state;
 use meros_proto::time::Timestamp;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding, Wire};
-
-use crate::metrics::Counter;
 
 /// An agent's message, converted.
 #[derive(Debug)]

@@ -15,6 +15,9 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use meros_master_core::registry::Trust;
 use meros_master_core::{AgentMessage, AgentRegister, Input, LinkRef};
+use meros_master_term::connections::OutgoingQueue;
+use meros_master_term::log::raft::Membership;
+use meros_master_term::metrics::Counter;
 use meros_proto::caller::Caller;
 use meros_proto::link::agent_link_server::AgentLink;
 use meros_proto::link::{FromAgent, FromMaster, Hello, from_agent, from_master};
@@ -31,10 +34,7 @@ use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::agents::incoming::{AgentInput, InvalidMessage};
 use crate::api::Api;
-use crate::connections::OutgoingQueue;
 use crate::gateway::RoutedTasksFeed;
-use crate::log::raft::Membership;
-use crate::metrics::Counter;
 use crate::secrets::{Delivery, LinkGrants};
 
 /// Timeout for the agent's Hello.
@@ -236,7 +236,7 @@ impl Session {
             }
             Some(_) => return Err(SessionError::NoHello),
         };
-        if !crate::callers::admits_agent(&self.api.guard, &self.connection) {
+        if !meros_master_term::callers::admits_agent(&self.api.guard, &self.connection) {
             return Err(SessionError::NotAuthorized);
         }
         if features.iter().any(|it| it == versions::ROUTED_TASKS) {
@@ -296,7 +296,8 @@ impl Session {
         }
         registration.spec.holder = Some(holder.to_owned());
         // Before that version its certificate can't get its id, by which clients verify it.
-        let mode = TlsMode::among(features).filter(|_| version >= crate::trust::CLUSTER_VERSION);
+        let mode = TlsMode::among(features)
+            .filter(|_| version >= meros_master_term::trust::CLUSTER_VERSION);
         registration.spec.tls = mode.map(TlsMode::as_str);
         Ok(())
     }

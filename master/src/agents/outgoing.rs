@@ -5,6 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_master_core::AgentMessage;
 use meros_master_core::registry::Trust;
+use meros_master_term::convert::kept;
+use meros_master_term::log::raft::Membership;
 use meros_proto::ids::FrameworkId;
 use meros_proto::link::{self, FromMaster, from_master};
 use meros_proto::resources::Role;
@@ -12,8 +14,6 @@ use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::tls::token::Digest;
 
-use crate::convert::kept;
-use crate::log::raft::Membership;
 use crate::secrets::LinkGrants;
 
 pub fn message(message: AgentMessage) -> FromMaster {

@@ -5,6 +5,8 @@ use std::time::Duration;
 use http::StatusCode;
 use meros_access::not_authorized;
 use meros_master_core::{AgentOrder, DrainOrder, Input};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
@@ -13,8 +15,6 @@ use meros_proto::v1::master::call::DrainAgent;
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 /// Parses a DRAIN_AGENT.
 ///

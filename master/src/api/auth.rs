@@ -2,14 +2,14 @@
 
 use http::StatusCode;
 use meros_access::{RIGHTS, Subject};
+use meros_master_term::request::{Request, is_read};
+use meros_master_term::respond::{Rejection, json};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::spelling::suggestion;
 use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::Api;
-use crate::request::{Request, is_read};
-use crate::respond::{Rejection, json};
 
 pub(super) fn answer(api: &Api, path: &str, request: &Request) -> Result<Response, Rejection> {
     if !is_read(&request.method) {

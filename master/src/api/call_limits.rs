@@ -1,10 +1,9 @@
 //! Limits the parts of calls that cost the master far more memory than they take in a body.
 
 use http::StatusCode;
+use meros_master_term::respond::Rejection;
 use meros_proto::v1::maintenance::Schedule;
 use meros_proto::v1::{master, scheduler};
-
-use crate::respond::Rejection;
 
 /// The roles that one call names. `a/b` counts as two, because `a` is a role as well.
 const ROLES_MAX: usize = 8_000;

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use meros_master_core::PatternLimits;
+use meros_master_term::Term;
 
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::Views;
@@ -13,7 +14,6 @@ use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
 use crate::secrets::Secrets;
 use crate::services::{Hub, Reports};
-use crate::term::Term;
 use crate::usage::Usage;
 
 /// The [`Term`], with the features that requests read or change.

@@ -8,6 +8,10 @@ use meros_master_core::registry::Activity;
 use meros_master_core::{
     AgentOrder, AgentView, Answer, DrainOrder, Input, RemainingTask, Snapshot,
 };
+use meros_master_term::low_priority::run_at_low_priority;
+use meros_master_term::request::{Request, is_read};
+use meros_master_term::respond::{self, Rejection, json};
+use meros_master_term::viewer::Viewer;
 use meros_proto::v1;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -15,10 +19,6 @@ use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::{Api, agent_lifecycle, scheduler};
-use crate::low_priority::run_at_low_priority;
-use crate::request::{Request, is_read};
-use crate::respond::{self, Rejection, json};
-use crate::viewer::Viewer;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -3,6 +3,8 @@
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use meros_access::{Guard, not_authorized};
+use meros_master_term::request::{Request, is_read};
+use meros_master_term::respond::{self, json};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::v1::master::call::{ListFiles, ReadFile};
@@ -13,9 +15,6 @@ use meros_runtime::logging;
 use serde_json::Value;
 use warp::Reply;
 use warp::reply::Response;
-
-use crate::request::{Request, is_read};
-use crate::respond::{self, json};
 
 /// The log's virtual path.
 const LOG: &str = "/master/log";

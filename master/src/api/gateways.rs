@@ -6,12 +6,12 @@ use std::time::Duration;
 use http::StatusCode;
 use meros_master_routing::Routing;
 use meros_master_routing::view::View;
+use meros_master_term::request::{Request, is_read};
+use meros_master_term::respond::{Rejection, json};
 use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use crate::api::Api;
-use crate::request::{Request, is_read};
-use crate::respond::{Rejection, json};
 
 /// How long a request waits for a new leader to read everything.
 const WAIT_MAX: Duration = Duration::from_secs(2);

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 use meros_access::{Guard, not_authorized};
+use meros_master_term::request::Request;
+use meros_master_term::respond;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::v1::master::call::SetLoggingLevel;
@@ -11,8 +13,6 @@ use meros_runtime::logging;
 use warp::reply::Response;
 
 use crate::api::Api;
-use crate::request::Request;
-use crate::respond;
 
 pub(crate) fn set(api: &Api, caller: &Caller, set: &SetLoggingLevel) -> Response {
     let nanos = set.duration.as_ref().and_then(|duration| duration.nanoseconds);

@@ -10,6 +10,9 @@ use http::{Method, StatusCode};
 use meros_access::not_authorized;
 use meros_master_core::registry::{MachineId, Unavailability, Window};
 use meros_master_core::{Answer, Input, InverseOfferAnswer, MaintenanceOrder, MaintenanceView};
+use meros_master_term::convert::{time_info, unavailability};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::time::Timestamp;
@@ -21,9 +24,6 @@ use meros_runtime::http::{CallError, MemoryPermit, check_list, decode_call};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
-use crate::convert::{time_info, unavailability};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 pub(crate) async fn answer(api: &Arc<Api>, mut request: Request, path: &str) -> Response {
     let answered = match (path, &request.method) {

@@ -11,6 +11,10 @@ use meros_master_core::registry::ops::RecoveryKeySet;
 use meros_master_core::registry::{Rejected, Trust};
 use meros_master_core::{Answer, Input, TrustOrder};
 use meros_master_raft::{Progress, RequestError};
+use meros_master_term::log::raft::{Members, Membership};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection, json};
+use meros_master_term::trust;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::raft::Change;
 use meros_proto::raft::change::Kind;
@@ -20,10 +24,7 @@ use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler, upgrade};
-use crate::log::raft::{Members, Membership};
-use crate::request::Request;
-use crate::respond::{self, Rejection, json};
-use crate::{backup, trust};
+use crate::backup;
 
 /// The longest lifetime of an expiring join token.
 const TOKEN_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);

@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_master_core::{Answer, Input};
+use meros_master_term::low_priority::run_at_low_priority;
+use meros_master_term::request::{Request, is_read};
+use meros_master_term::respond::{Rejection, json};
 use meros_networks::leader::{Host, HostId, Leader};
 use meros_objects::Spec;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
@@ -16,9 +19,6 @@ use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::{Api, why_network};
-use crate::low_priority::run_at_low_priority;
-use crate::request::{Request, is_read};
-use crate::respond::{Rejection, json};
 
 pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Response, Rejection> {
     if !is_read(&request.method) {

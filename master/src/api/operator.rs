@@ -7,6 +7,10 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use meros_access::not_authorized;
 use meros_master_core::AgentOrder;
+use meros_master_term::identity::Identity;
+use meros_master_term::metrics::METRICS;
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection, Rendered};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::v1;
@@ -24,10 +28,6 @@ use crate::api::{
     Api, agent_lifecycle, files, logging, maintenance, operator_stream, quota, resource_operations,
     scheduler, teardown, weights,
 };
-use crate::identity::Identity;
-use crate::metrics::METRICS;
-use crate::request::Request;
-use crate::respond::{self, Rejection, Rendered};
 
 pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
     let (call, accepted, _room) = match receive(&mut request).await {

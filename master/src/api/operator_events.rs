@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 use meros_master_core::Change;
+use meros_master_term::convert::task_status;
+use meros_master_term::viewer::Viewer;
+use meros_master_term::watchers::ChangeEvent;
 use meros_proto::v1::master::event::{self, Type};
 use meros_proto::v1::master::{Event, Response, response};
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{recordio, v1};
 
 use crate::api::reads;
-use crate::convert::task_status;
-use crate::viewer::Viewer;
-use crate::watchers::ChangeEvent;
 
 /// The event as a RecordIO record, unfiltered.
 pub(crate) fn record(changed: &ChangeEvent, encoding: Encoding) -> Bytes {

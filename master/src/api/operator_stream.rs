@@ -12,6 +12,12 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use meros_master_core::{Change, Input, WatcherRef};
+use meros_master_term::low_priority::run_at_low_priority;
+use meros_master_term::metrics::Counter;
+use meros_master_term::request::Request;
+use meros_master_term::respond;
+use meros_master_term::viewer::Viewer;
+use meros_master_term::watchers::{ChangeEvent, Watch};
 use meros_proto::caller::Caller;
 use meros_proto::recordio;
 use meros_proto::v1::master::Event;
@@ -27,12 +33,6 @@ use warp::reply::{Reply, Response};
 
 use crate::api::reads::{self, Read};
 use crate::api::{Api, operator_events};
-use crate::low_priority::run_at_low_priority;
-use crate::metrics::Counter;
-use crate::request::Request;
-use crate::respond;
-use crate::viewer::Viewer;
-use crate::watchers::{ChangeEvent, Watch};
 
 /// Heartbeat interval (Mesos: `DEFAULT_HEARTBEAT_INTERVAL`).
 const HEARTBEAT: Duration = Duration::from_secs(15);

@@ -7,6 +7,8 @@ use meros_access::not_authorized;
 use meros_master_core::registry::PriorityClass;
 use meros_master_core::registry::ops::PriorityClassSet;
 use meros_master_core::{Answer, Input};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::resources::Role;
 use serde::Deserialize;
@@ -14,8 +16,6 @@ use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

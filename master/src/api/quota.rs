@@ -7,6 +7,8 @@ use http::{Method, StatusCode};
 use meros_access::not_authorized;
 use meros_master_core::registry::Quota;
 use meros_master_core::{Input, QuotaOrder};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::resources::{Name, Quantities, Resource, Role, Scalar};
@@ -16,8 +18,6 @@ use meros_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 /// Handles `POST /quota` and `DELETE /quota/ROLE`. `GET /quota` is a view.
 pub(crate) async fn answer(api: &Arc<Api>, role: Option<&str>, mut request: Request) -> Response {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use meros_master_core::{Input, Operation};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
 use meros_proto::v1;
@@ -18,8 +20,6 @@ use serde_json::value::RawValue;
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 /// Handles the four older endpoints. Their form is `slaveId=ID&resources=JSON`, or `volumes=JSON`.
 pub(crate) async fn answer(api: &Arc<Api>, path: &str, mut request: Request) -> Response {

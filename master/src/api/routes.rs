@@ -5,6 +5,9 @@ use std::sync::Arc;
 use http::StatusCode;
 use http::header::{HeaderValue, LOCATION};
 use meros_access::not_authorized;
+use meros_master_term::metrics::{Counter, METRICS};
+use meros_master_term::request::{self, Request, is_read};
+use meros_master_term::respond::{self, Rejection, json, script};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_runtime::http::{accepts_gzip, percent_decoded};
@@ -20,10 +23,7 @@ use crate::api::{
 };
 use crate::backup::scheduled;
 use crate::front::{self, Target};
-use crate::metrics::{Counter, METRICS};
 use crate::paths::{MESOS_ENDPOINTS, SCHEDULER, canonical};
-use crate::request::{self, Request, is_read};
-use crate::respond::{self, Rejection, json, script};
 use crate::usage::routes as usage;
 
 pub(crate) fn filter(api: Arc<Api>) -> BoxedFilter<(Response,)> {

@@ -10,6 +10,8 @@ use http::{Method, StatusCode};
 use meros_master_core::{
     Answer, Call, ExtensionCall, FetchRequest, Input, Refusal, SchedulerCall, Subscribe,
 };
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::bulk::Shaped;
 use meros_proto::caller::Caller;
@@ -26,8 +28,6 @@ use warp::reply::{Reply, Response};
 
 use crate::api::calls::{self, CheckedCall};
 use crate::api::{Api, framework_spec, scheduler_batches, scheduler_stream};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 /// Identifies the event stream that a call belongs to.
 pub(super) const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode};
 use meros_master_core::{Answer, Call, Input, SchedulerCall};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_proto::ids::FrameworkId;
 use meros_proto::recordio;
 use meros_proto::v1::scheduler as v1;
@@ -13,8 +15,6 @@ use warp::reply::Response;
 use crate::api::Api;
 use crate::api::calls::{self, CheckedCall};
 use crate::api::scheduler::{STREAM_ID, check, forward, read};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 /// Enough for three ids of the greatest length.
 const ACKNOWLEDGEMENT_BYTES_MAX: usize = 4_096;

@@ -2,14 +2,13 @@
 
 use bytes::Bytes;
 use meros_master_core::{SchedulerEvent, Status};
+use meros_master_term::convert;
+use meros_master_term::viewer::Viewer;
 use meros_proto::v1::scheduler::Event;
 use meros_proto::v1::scheduler::event::{self, Type};
 use meros_proto::wire::Encoding;
 use meros_proto::{extension, v1};
 use prost::Message;
-
-use crate::convert;
-use crate::viewer::Viewer;
 
 /// Removes from an event what its recipient may not view: roles in the resources of listed agents.
 pub(crate) fn hide_roles(event: &mut SchedulerEvent, viewer: &Viewer<'_>) {

@@ -15,6 +15,8 @@ use bytes::Bytes;
 use futures_util::Stream;
 use meros_access::Guard;
 use meros_master_core::{Input, SchedulerEvent, StreamRef};
+use meros_master_term::connections::OutgoingQueue;
+use meros_master_term::viewer::Viewer;
 use meros_proto::caller::Caller;
 use meros_proto::recordio;
 use meros_proto::v1::MasterInfo;
@@ -26,8 +28,6 @@ use tracing::{Instrument, debug, info_span};
 
 use crate::api::subscriptions::Open;
 use crate::api::{Api, scheduler_events};
-use crate::connections::OutgoingQueue;
-use crate::viewer::Viewer;
 
 /// Timeout for a slow scheduler to read the remaining events.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_master_term::low_priority::run_at_low_priority;
+use meros_master_term::request::{Request, is_read};
+use meros_master_term::respond::{self, Rejection, json};
 use meros_proto::services::Filter;
 use meros_proto::services::endpoint::Readiness;
 use meros_services::Entry;
@@ -14,9 +17,6 @@ use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::Api;
-use crate::low_priority::run_at_low_priority;
-use crate::request::{Request, is_read};
-use crate::respond::{self, Rejection, json};
 use crate::services::EndpointViewer;
 
 /// The most agents that a list in the answer names.

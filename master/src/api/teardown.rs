@@ -5,6 +5,9 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use meros_access::not_authorized;
 use meros_master_core::{Answer, Input};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
+use meros_master_term::viewer::Viewer;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::FrameworkId;
@@ -12,9 +15,6 @@ use meros_runtime::http::Query;
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
-use crate::viewer::Viewer;
 
 /// Handles `POST /teardown` with the form `frameworkId=ID`.
 pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {

@@ -8,6 +8,13 @@ use meros_access::Guard;
 use meros_master_core::registry::{Op, VERSION};
 use meros_master_core::{Effect, Input, PatternLimits, ReplyTo};
 use meros_master_store::Limits;
+use meros_master_term::connections::Connections;
+use meros_master_term::directory::Directory;
+use meros_master_term::log::raft::{self, MasterAddress, MemberInfo};
+use meros_master_term::metrics::Counters;
+use meros_master_term::objects::Objects;
+use meros_master_term::store::{self, ReservedRows};
+use meros_master_term::{Lease, Term};
 use meros_plugin_host::Host;
 use meros_proto::ids::MasterId;
 use meros_proto::machine::{Core, Outputs};
@@ -23,18 +30,11 @@ use crate::api::Api;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::{ViewSource, Views};
 use crate::backup::scheduled::Backups;
-use crate::connections::Connections;
-use crate::directory::Directory;
 use crate::gateway::Gateways;
-use crate::log::raft::{self, MasterAddress, MemberInfo};
-use crate::metrics::Counters;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
-use crate::objects::Objects;
 use crate::secrets::{Parts, Secrets};
 use crate::services::{Hub, Reports};
-use crate::store::{self, ReservedRows};
-use crate::term::{Lease, Term};
 use crate::usage::Usage;
 use crate::{Config, Flags};
 
@@ -106,7 +106,7 @@ async fn term(runner: &Runner<Input>, config: &Config) -> Term {
     let rows = ReservedRows::new(store.clone(), masters.identities());
     let (objects, _) = Objects::open(rows, masters.clone()).await.expect("it is empty");
     let id = MasterId::parse("master").expect("a valid id");
-    let counters = Arc::new(Counters::new());
+    let counters = Arc::new(Counters::default());
     Term {
         identity: Arc::new(config.identity(id, 5050, Timestamp::default())),
         inbox: runner.inbox(),

@@ -3,6 +3,9 @@
 use http::StatusCode;
 use meros_master_core::registry::VERSION;
 use meros_master_core::{Answer, Input, Snapshot};
+use meros_master_term::convert::kept;
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection, json};
 use meros_proto::cluster_version::{ClusterVersion, Gate};
 use meros_proto::versions::MEROS_VERSION;
 use meros_web::front::Announcement;
@@ -10,9 +13,6 @@ use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
 use crate::api::{Api, gateways, scheduler};
-use crate::convert::kept;
-use crate::request::Request;
-use crate::respond::{self, Rejection, json};
 
 /// How many processes a refusal names.
 const NAMED_MAX: usize = 10;

@@ -10,20 +10,20 @@ use std::thread::{self, JoinHandle};
 
 use meros_access::Guard;
 use meros_master_core::{Answer, Input, Snapshot};
+use meros_master_term::Term;
+use meros_master_term::connections::Connections;
+use meros_master_term::identity::Identity;
+use meros_master_term::log::raft::{Node, Registry};
+use meros_master_term::low_priority::lower_priority;
+use meros_master_term::metrics::Counters;
+use meros_master_term::respond::Rendered;
 use meros_proto::caller::Caller;
 use meros_runtime::inbox::Inbox;
 use meros_runtime::runner::RunnerMetrics;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::api::legacy::{self, View};
-use crate::connections::Connections;
 use crate::gateway::Gateways;
-use crate::identity::Identity;
-use crate::log::raft::{Node, Registry};
-use crate::low_priority::lower_priority;
-use crate::metrics::Counters;
-use crate::respond::Rendered;
-use crate::term::Term;
 
 /// Requests that may wait while a batch is rendered.
 const QUEUE_MAX: usize = 1_024;
@@ -53,7 +53,7 @@ pub(crate) struct ViewSource {
     pub(crate) masters: Node<Registry>,
     pub(crate) store_usage: watch::Receiver<meros_master_store::Usage>,
     pub(crate) gateways: Arc<Gateways>,
-    pub(crate) objects: crate::objects::Objects,
+    pub(crate) objects: meros_master_term::objects::Objects,
     pub(crate) inbox: Inbox<Input>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) identity: Arc<Identity>,

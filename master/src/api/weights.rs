@@ -6,6 +6,8 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use meros_access::not_authorized;
 use meros_master_core::Input;
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::resources::Role;
@@ -13,8 +15,6 @@ use serde::Deserialize;
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 #[derive(Deserialize)]
 struct Weight {

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use meros_master_core::allocator::{Obstacle, RoleExplanation, SubscriptionState};
 use meros_master_core::{Answer, Explanation, Input};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
+use meros_master_term::viewer::Viewer;
 use meros_plugin_api::authz::Action;
 use meros_proto::ids::FrameworkId;
 use meros_proto::time::Now;
@@ -13,9 +16,6 @@ use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler, teardown, why_demand};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
-use crate::viewer::Viewer;
 
 /// The role is optional. With `roles=false`, only demands, holds and preemptions are explained.
 pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {

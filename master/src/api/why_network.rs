@@ -5,6 +5,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_master_term::low_priority::run_at_low_priority;
+use meros_master_term::request::Request;
+use meros_master_term::respond::Rejection;
 use meros_networks::leader::{HostId, Leader};
 use meros_networks::policy::{Connection, Party, Verdict, judge};
 use meros_objects::kinds::network_rule::parse_ports;
@@ -18,9 +21,6 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::api::networks::{Picture, unavailable};
 use crate::api::why_destination::{Destination, Translation};
-use crate::low_priority::run_at_low_priority;
-use crate::request::Request;
-use crate::respond::Rejection;
 use crate::services::EndpointViewer;
 
 /// The most kinds of instances of one side that are judged.

@@ -18,13 +18,13 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes};
 use meros_master_core::registry::ops::JoinSecretsChanged;
+use meros_master_term::log::StorageError;
+use meros_master_term::log::raft::{self, Node, Registry};
+use meros_master_term::store::{self, StoreError, StoreHandle};
+use meros_master_term::{objects, trust};
 use meros_runtime::work_dir::{WorkDir, WorkDirError};
 
 pub use self::recovery_key::{Recipient, RecoveryKey};
-use crate::log::StorageError;
-use crate::log::raft::{self, Node, Registry};
-use crate::store::{self, StoreError, StoreHandle};
-use crate::{objects, trust};
 
 const MAGIC: &[u8] = b"MEROSCPY";
 const REGISTRY_ONLY: u32 = 1;

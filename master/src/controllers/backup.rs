@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meros_master_term::objects::row_of;
 use meros_objects::kinds::backup::{Backup, Verification};
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::namespace::Namespace;
@@ -13,7 +14,6 @@ use super::{Completion, Controller, Later, ObjectError, Transaction};
 use crate::backup::scheduled::{
     CREDENTIALS_ID, destination_of, plan_next_run, plan_next_verification,
 };
-use crate::objects::row_of;
 use crate::secrets::Secrets;
 
 /// The most backups of a namespace other than `default`: their statuses grow without a check of its space.

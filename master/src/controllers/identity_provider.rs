@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use meros_master_term::objects::row_of;
 use meros_objects::kinds::identity_provider::{IdentityProvider, ProviderStatus};
 use meros_objects::{Kind, Object, Spec};
 use serde::Deserialize as _;
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::objects::row_of;
 use crate::secrets::Secrets;
 use crate::sso;
 

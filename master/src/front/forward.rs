@@ -11,6 +11,10 @@ use http::{HeaderMap, Method, StatusCode};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use meros_access::{Audience, Guard};
+use meros_master_term::directory::Route;
+use meros_master_term::log::raft::LeaderAddress;
+use meros_master_term::request::Request;
+use meros_master_term::respond;
 use meros_runtime::client::role::{self, Answer, Body, Peer, RoleClient, RoleError};
 use meros_runtime::tls::Party;
 use meros_web::front::MENU_HEADER;
@@ -20,10 +24,6 @@ use warp::reply::Response;
 use super::relay::{self, unreachable};
 use super::{Destination, Target, is_ping};
 use crate::api::{Api, menu};
-use crate::directory::Route;
-use crate::log::raft::LeaderAddress;
-use crate::request::Request;
-use crate::respond;
 
 /// How long a request waits for a new leader.
 const ELECTION_WAIT: Duration = Duration::from_millis(2_500);

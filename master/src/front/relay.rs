@@ -8,14 +8,14 @@ use futures_util::{Stream, StreamExt, stream};
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use meros_access::{Audience, Guard, Subject, api_token};
+use meros_master_term::request::Request;
+use meros_master_term::respond;
 use meros_runtime::client::role::{self, Answer};
 use meros_runtime::server::BoxError;
 use meros_web::front::{PEER_HEADER, UNREACHABLE_HEADER};
 use warp::reply::{Reply as _, Response};
 
 use super::session::PROOF_HEADER;
-use crate::request::Request;
-use crate::respond;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// They concern one connection.

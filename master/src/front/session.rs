@@ -17,13 +17,13 @@ use bytes::Bytes;
 use http::header::{self, HeaderValue};
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
+use meros_master_term::request::is_read;
 use meros_runtime::http::browser::SEC_FETCH_SITE;
 use meros_runtime::revocation::Revocation;
 use meros_runtime::server::{Answer, Connection};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
 use crate::paths::canonical;
-use crate::request::is_read;
 
 /// POST with a credential signs in, DELETE signs out.
 pub(crate) const PATH: &str = "/session";

@@ -1,9 +1,8 @@
 //! Tells from a path which other role a request is for.
 
+use meros_master_term::directory::{BATCH, MARATHON};
 use meros_runtime::http::percent_decoded;
 use meros_web::Changes;
-
-use crate::directory::{BATCH, MARATHON};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Destination {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use meros_master_routing::pem::Bundle;
 use meros_master_routing::{Loaded, Routing};
+use meros_master_term::objects::ObjectError;
 use meros_objects::kinds::acme::{AcmeCertificate, OrderStatus};
 use meros_objects::kinds::certificate::Certificate;
 use meros_objects::{Key, Spec};
@@ -14,7 +15,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::handle::{Gateways, RETRY_PAUSE, now};
 use super::sources::next_change;
-use crate::objects::ObjectError;
 use crate::secrets::Secrets;
 
 const KINDS: [&str; 2] = [Certificate::KIND.name, AcmeCertificate::KIND.name];

@@ -6,6 +6,7 @@ use std::time::Duration;
 use meros_access::Guard;
 use meros_master_routing::view::{View, Viewer};
 use meros_master_routing::{Routing, Snapshot};
+use meros_master_term::Term;
 use meros_objects::Key;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -20,7 +21,6 @@ use tokio::time::sleep;
 use super::{acme, certificates, routed_tasks, sources};
 use crate::secrets::Secrets;
 use crate::services::Hub;
-use crate::term::Term;
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 

@@ -8,6 +8,8 @@ use futures_util::{Stream, StreamExt, stream};
 use meros_gateway_link::gateway_link_server::{GatewayLink, GatewayLinkServer};
 use meros_gateway_link::{Report, State, Update};
 use meros_master_routing::GatewayId;
+use meros_master_term::Term;
+use meros_master_term::callers::{admits_agent, is_private};
 use meros_runtime::server::Connection;
 use meros_runtime::tls::Party;
 use prost::Message as _;
@@ -17,8 +19,6 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
 use super::Gateways;
-use crate::callers::{admits_agent, is_private};
-use crate::term::Term;
 use crate::usage::Usage;
 
 const KEEP_ALIVE: Duration = Duration::from_secs(3);

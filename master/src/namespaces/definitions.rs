@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Limited};
+use meros_master_term::Term;
+use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_term::own_calls::ask_as_master;
 use serde_json::Value;
-
-use crate::directory::{BATCH, MARATHON};
-use crate::own_calls::ask_as_master;
-use crate::term::Term;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A longer answer is taken for one with apps.

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use meros_master_core::{Input, NamespaceChanges};
+use meros_master_term::objects::Objects;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Event, Spec, Table};
 use meros_runtime::inbox::Inbox;
 use tokio::sync::Mutex;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
-
-use crate::objects::Objects;
 
 pub(crate) struct NamespaceFeed {
     objects: Objects,

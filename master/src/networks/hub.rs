@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use meros_master_term::{Term, deposed};
 use meros_networks::leader::{HostId, Leader};
 use meros_objects::kinds::network_pool::NetworkPool;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
@@ -12,7 +13,6 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::{mirror, subnets};
-use crate::term::{Term, deposed};
 
 const ORDERS_MAX: usize = 1_024;
 /// How long a read waits, for example for a new leader to load the objects.

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
+use meros_master_term::callers::{authenticate, is_known};
+use meros_master_term::deposed;
 use meros_networks::leader::{Leader, Rejected, Stream};
 use meros_proto::networks::networks_server::{self, NetworksServer};
 use meros_proto::networks::{Report, Update};
@@ -19,8 +21,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::hub::{Networks, State};
 use super::subnets::adopt;
-use crate::callers::{authenticate, is_known};
-use crate::term::deposed;
 
 const REPORT_BYTES_MAX: usize = 16 << 20;
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use meros_master_term::callers::is_known;
+use meros_master_term::log::raft::Registry;
+use meros_master_term::objects::{ObjectError, Objects};
 use meros_networks::leader::{Host, HostId};
 use meros_networks::{Ipv4Net, net_of};
 use meros_objects::kinds::network_host::NetworkHost;
@@ -16,9 +19,6 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::hub::{Networks, RETRY_PAUSE};
-use crate::callers::is_known;
-use crate::log::raft::Registry;
-use crate::objects::{ObjectError, Objects};
 
 /// With their pools, fewer than a transaction may have.
 const HOSTS_AT_ONCE: usize = 50;

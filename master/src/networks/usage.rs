@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use meros_master_core::{Answer, Input};
+use meros_master_term::{Term, deposed};
 use meros_networks::{Group, Ipv4Net};
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::{Key, Spec};
@@ -11,7 +12,6 @@ use meros_proto::ids::AgentId;
 use tonic::Status;
 
 use super::Networks;
-use crate::term::{Term, deposed};
 
 /// How long a new leader waits for hosts before it takes a network for empty.
 const REJOIN_WITHIN: Duration = Duration::from_secs(10);

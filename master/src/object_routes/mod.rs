@@ -11,6 +11,9 @@ use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, StatusCode};
 use meros_access::{Guard, Subject, not_authorized};
+use meros_master_term::objects::{ObjectError, Objects, check_removal};
+use meros_master_term::request::{self, Request, is_read};
+use meros_master_term::respond::{self, Rejection};
 use meros_namespaces::Limit;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::namespace::Namespace;
@@ -28,9 +31,6 @@ use warp::reply::Response;
 use warp::{Filter, Reply};
 
 use crate::controllers::{self, Controller};
-use crate::objects::{ObjectError, Objects, check_removal};
-use crate::request::{self, Request, is_read};
-use crate::respond::{self, Rejection};
 use crate::secrets::Secrets;
 
 /// Begins all paths.

@@ -1,6 +1,9 @@
 //! What only volumes have: a removal with options, and `/objects/volumes/NAME/copies`.
 
 use http::{Method, StatusCode};
+use meros_master_term::objects::{ObjectError, Transaction};
+use meros_master_term::request::{self, Request};
+use meros_master_term::respond::{self, Rejection};
 use meros_objects::kinds::volume::{CopyOrder, TRASH_SECONDS};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec};
@@ -11,9 +14,6 @@ use warp::reply::Response;
 
 use super::{ObjectRoutes, check_version};
 use crate::controllers::Controller;
-use crate::objects::{ObjectError, Transaction};
-use crate::request::{self, Request};
-use crate::respond::{self, Rejection};
 use crate::volumes::lifecycle::{create_volume, order_deletion};
 use crate::volumes::{DEFINED_VOLUME, ledger};
 

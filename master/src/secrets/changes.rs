@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use meros_master_term::objects::Objects;
 use meros_objects::{Event, Key};
 use meros_runtime::sync::lock;
 use tokio_util::sync::CancellationToken;
-
-use crate::objects::Objects;
 
 #[derive(Default)]
 pub(super) struct Changes(Mutex<BTreeMap<Key, CancellationToken>>);

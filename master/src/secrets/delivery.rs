@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meros_master_term::callers::is_private;
 use meros_objects::Key;
 use meros_plugin_api::secret_resolver::{Lookup, ResolveError};
 use meros_proto::link::{FromMaster, SecretAnswer, SecretRequest, from_master};
@@ -17,7 +18,6 @@ use tracing::warn;
 use super::Secrets;
 use super::grants::{Grant, Subject};
 use super::launches::{LinkGrants, minutes_now};
-use crate::callers::is_private;
 
 /// The open requests of an agent. Each file that is replaced in place has one.
 const REQUESTS_MAX: usize = 16_384;

@@ -6,13 +6,12 @@
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use meros_access::random;
+use meros_master_term::objects::{ObjectError, put_row};
+use meros_master_term::store::ReservedRows;
 use meros_proto::ids::AgentId;
 use meros_proto::state::{Change, change};
 use ring::hmac;
 use tokio::sync::OnceCell;
-
-use crate::objects::{ObjectError, put_row};
-use crate::store::ReservedRows;
 
 /// The row with the key. It opens no value, so it needs no more protection than the authority's key has.
 const ROW: &str = "grants/1";

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use meros_master_term::log::raft::{Node, Registry};
+use meros_master_term::objects::{ObjectError, Objects, row_of};
+use meros_master_term::store::ReservedRows;
 use meros_objects::kinds::keyring::{Keyring, KeysInUse};
 use meros_objects::kinds::secret::Versions;
 use meros_objects::{Key, Object, Table};
@@ -19,9 +22,6 @@ use super::grants::Grants;
 use super::keys::{self, Keys};
 use super::peers::Peers;
 use super::usage::{FindUser, Usage};
-use crate::log::raft::{Node, Registry};
-use crate::objects::{ObjectError, Objects, row_of};
-use crate::store::ReservedRows;
 
 /// So many lookups of built-in resolvers run at once.
 const LOOKUPS_MAX: usize = 32;

@@ -15,14 +15,13 @@ use std::{fs, io};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use meros_access::random;
+use meros_master_term::objects::SEAL_BYTES_MAX;
 use meros_proto::trust::SecretKey;
 use meros_runtime::sync::lock;
 use meros_runtime::{private, whole_file};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
 use ring::digest::{SHA256, digest};
 use tracing::error;
-
-use crate::objects::SEAL_BYTES_MAX;
 
 const HEADER: &str = "meros secret keys 1";
 const ID_BYTES_MAX: usize = 64;

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use meros_master_core::Operation;
+use meros_master_term::objects::ObjectError;
 use meros_objects::Key;
 use meros_objects::kinds::secret::Version;
 use meros_plugin_api::secret_resolver::SecretResolver;
@@ -20,7 +21,6 @@ use meros_secrets::{FileOptions, GRANT_SEPARATOR, MISSING, Reference, Store, spl
 
 use super::Secrets;
 use super::grants::{Grant, Subject};
-use crate::objects::ObjectError;
 
 /// The most secrets of a task with its executor.
 const SECRETS_MAX: usize = 256;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use meros_master_term::log::raft::{Node, RaftStatus, Registry};
 use meros_objects::Key;
 use meros_proto::trust::secret_peers_client::SecretPeersClient;
 use meros_proto::trust::secret_peers_server::SecretPeers;
@@ -18,7 +19,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::Secrets;
-use crate::log::raft::{Node, RaftStatus, Registry};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_master_term::log::raft::RaftStatus;
+use meros_master_term::objects::{ObjectError, VALUES, put_row};
 use meros_objects::Object;
 use meros_objects::kinds::keyring::{Keyring, KeysInUse};
 use meros_proto::state::{Change, change};
@@ -12,8 +14,6 @@ use tracing::{info, warn};
 
 use super::handle::not_stored;
 use super::{Secrets, keys};
-use crate::log::raft::RaftStatus;
-use crate::objects::{ObjectError, VALUES, put_row};
 
 /// Fewer than a transaction may have.
 const ROWS_AT_ONCE: u32 = 100;

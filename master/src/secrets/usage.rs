@@ -3,11 +3,10 @@
 use std::sync::{Mutex, Weak};
 
 use futures_util::future::BoxFuture;
+use meros_master_term::log::raft::redirect_to_leader;
 use meros_objects::Key;
 use meros_runtime::sync::lock;
 use tonic::Status;
-
-use crate::log::raft::redirect_to_leader;
 
 /// Implemented where all features are known.
 pub(crate) trait FindUser: Send + Sync {

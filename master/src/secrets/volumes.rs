@@ -1,13 +1,13 @@
 //! [Grants](super::grants) for volumes: an agent may claim only those of tasks that it was sent, and those
 //! that a user exports or imports there.
 
+use meros_master_term::objects::ObjectError;
 use meros_objects::Key;
 use meros_proto::ids::AgentId;
 use meros_volumes::Reference;
 
 use super::Secrets;
 use super::grants::{Grant, Subject};
-use crate::objects::ObjectError;
 
 const SCOPE: &str = "volume";
 

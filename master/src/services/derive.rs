@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use meros_master_core::{AgentView, Change, FrameworkSpec, FrameworkView, Snapshot, Status, Task};
+use meros_master_term::convert::{kept, task_status};
 use meros_proto::ids::{AgentId, FrameworkId, TaskId};
 use meros_proto::services::endpoint::Kind;
 use meros_proto::services::{Endpoint, Update};
@@ -15,8 +16,6 @@ use meros_services::liveness::{AGENT_KEY, MASTER_KEY};
 use meros_services::readiness::Report;
 use meros_services::records::LEADER;
 use meros_services::task::RunningTask;
-
-use crate::convert::{kept, task_status};
 
 /// Reports are kept for this many tasks that don't run here: their agents may not be back yet.
 const EARLY_REPORTS_MAX: usize = 1 << 20;

@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_master_core::Input;
+use meros_master_term::Term;
+use meros_master_term::connections::Connections;
+use meros_master_term::log::raft::Membership;
+use meros_master_term::watchers::{ChangeEvent, Watch};
 use meros_proto::ids::{AgentId, FrameworkId};
 use meros_proto::services::Update;
 use meros_runtime::inbox::Inbox;
@@ -21,10 +25,6 @@ use super::derive::Deriver;
 use super::heartbeats::{HeartbeatOrder, Leading};
 use super::hub::Hub;
 use super::hub_state::{Order, SOURCE_HEARTBEAT};
-use crate::connections::Connections;
-use crate::log::raft::Membership;
-use crate::term::Term;
-use crate::watchers::{ChangeEvent, Watch};
 
 /// The least time between two updates, so that a busy cluster's changes come in batches.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(5);

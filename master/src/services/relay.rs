@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use meros_master_term::log::raft::RaftStatus;
 use meros_proto::services::endpoints_client::EndpointsClient;
 use meros_proto::services::{Filter, WatchRequest};
 use meros_runtime::tls::connect::MasterConnector;
@@ -14,7 +15,6 @@ use tracing::debug;
 use super::heartbeats::HeartbeatOrder;
 use super::hub::Hub;
 use super::hub_state::{Order, SOURCE_TIMEOUT};
-use crate::log::raft::RaftStatus;
 
 /// Also for a leader of an earlier release, which has no such service.
 const RETRY: Duration = Duration::from_millis(500);

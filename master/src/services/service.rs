@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use meros_access::Guard;
+use meros_master_term::callers::{admits_agent, grpc_caller};
 use meros_proto::services::endpoints_server::{Endpoints, EndpointsServer};
 use meros_proto::services::{Filter, Update, WatchRequest};
 use meros_runtime::server::Connection;
@@ -21,7 +22,6 @@ use super::hub::Hub;
 use super::hub_state::{Order, Sender};
 use super::subscribers::{Delivery, Subscriber};
 use super::viewer::EndpointViewer;
-use crate::callers::{admits_agent, grpc_caller};
 
 /// Updates that may wait for a subscriber.
 const QUEUE_MAX: usize = 1_024;

@@ -39,8 +39,8 @@ enum SignInError {
     TooManyFailures,
 }
 
-impl From<crate::objects::ObjectError> for SignInError {
-    fn from(error: crate::objects::ObjectError) -> Self {
+impl From<meros_master_term::objects::ObjectError> for SignInError {
+    fn from(error: meros_master_term::objects::ObjectError) -> Self {
         Self::Unavailable(error.to_string())
     }
 }

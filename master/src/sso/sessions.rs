@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_access::api_token;
+use meros_master_term::objects::{ObjectError, Objects};
 use meros_objects::kinds::identity_provider::IdentityProvider;
 use meros_objects::kinds::token::{self, Origin, Token, TokenStatus};
 use meros_objects::kinds::user_group::UserGroup;
@@ -17,7 +18,6 @@ use tokio::time::{sleep, timeout};
 
 use super::SignInError;
 use super::user::User;
-use crate::objects::{ObjectError, Objects};
 
 const SESSIONS_MAX: usize = 10_000;
 /// Another one replaces the user's oldest.

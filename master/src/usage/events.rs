@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use meros_master_core::encoded;
 use meros_master_core::{Change, FrameworkSpec, Input, Task};
+use meros_master_term::Term;
 use meros_proto::labels::REVISION;
 use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 use meros_runtime::sync::lock;
 use tokio::sync::broadcast::error::RecvError;
-
-use crate::term::Term;
 
 /// In one sample interval.
 const EVENTS_MAX: usize = 50_000;

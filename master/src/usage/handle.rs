@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use meros_access::Guard;
 use meros_master_core::Task;
+use meros_master_term::Term;
 use meros_master_usage_core::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
 use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
@@ -19,7 +20,6 @@ use super::quotas::{Problem, Quotas, Samples};
 use super::rights::Rights;
 use super::watch::Watchers;
 use super::{sampling, stored};
-use crate::term::Term;
 
 /// Samples count for two intervals and this long, which an agent may need for measuring.
 const SAMPLE_GRACE: Duration = Duration::from_secs(6);

@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_access::not_authorized;
+use meros_master_term::Term;
+use meros_master_term::directory::MARATHON;
+use meros_master_term::metrics::METRICS;
+use meros_master_term::request::Request;
+use meros_master_term::respond::Rejection;
 use meros_master_usage_core::{App, Deployment, History, Metric, Range, Series};
 use meros_runtime::clock::Clock;
 use meros_runtime::http::Query;
@@ -11,11 +16,6 @@ use tokio::sync::Semaphore;
 
 use super::handle::Usage;
 use super::rights::Rights;
-use crate::directory::MARATHON;
-use crate::metrics::METRICS;
-use crate::request::Request;
-use crate::respond::Rejection;
-use crate::term::Term;
 
 /// Each reader takes a thread, and may have to wait for a survey.
 pub(super) static READING: Semaphore = Semaphore::const_new(2);

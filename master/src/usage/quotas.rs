@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use meros_master_core::Snapshot;
 use meros_master_core::registry::PriorityClass;
+use meros_master_term::objects::{ObjectError, Objects};
 use meros_namespaces::{Burst, Namespace, memory_victims};
 use meros_objects::kinds::namespace::of_role;
 use meros_objects::kinds::quota_policy::QuotaPolicy;
@@ -29,7 +30,6 @@ use serde_json::json;
 use tracing::warn;
 
 use super::rights::Rights;
-use crate::objects::{ObjectError, Objects};
 
 const NOT_ENFORCED: &str = "`meros quota enforce on` would stop that";
 /// Of one agent.

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meros_master_core::{Answer, Input, Snapshot};
+use meros_master_term::Term;
 use meros_runtime::sync::lock;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
@@ -13,7 +14,6 @@ use super::handle::Usage;
 use super::quotas::{self, Cluster, Quotas, Stored};
 use super::stored;
 use super::survey::Survey;
-use crate::term::Term;
 
 /// The pause before a survey for a watcher, in multiples of the last one's time.
 const PAUSE_FACTOR: u32 = 50;

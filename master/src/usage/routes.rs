@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meros_master_core::{Answer, Input, Snapshot};
+use meros_master_term::Term;
+use meros_master_term::low_priority::run_at_low_priority;
+use meros_master_term::request::{Request, is_read};
+use meros_master_term::respond::{Rejection, json};
+use meros_master_term::viewer::Viewer;
 use meros_master_usage_core::{Deployment, Metric};
 use meros_proto::task_state::holds_resources;
 use serde::Serialize;
@@ -12,11 +17,6 @@ use warp::reply::Response;
 use super::handle::Usage;
 use super::query::{READING, Selection, busy};
 use super::rights::Rights;
-use crate::low_priority::run_at_low_priority;
-use crate::request::{Request, is_read};
-use crate::respond::{Rejection, json};
-use crate::term::Term;
-use crate::viewer::Viewer;
 
 pub(crate) const PATHS: [&str; 3] = [HISTORY, "/usage/tasks", QUOTAS];
 const QUOTAS: &str = "/usage/quotas";

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use meros_master_term::callers::authenticate;
+use meros_master_term::metrics::Counter;
 use meros_master_usage_core::{AgentReport, Allocation, Sample};
 use meros_runtime::sync::lock;
 use meros_usage_link::sampling_server::{Sampling, SamplingServer};
@@ -13,8 +15,6 @@ use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::handle::{Service, Usage};
-use crate::callers::authenticate;
-use crate::metrics::Counter;
 
 /// Enough for 25,000 tasks.
 const SAMPLES_BYTES_MAX: usize = 1 << 20;

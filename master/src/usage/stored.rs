@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
+use meros_master_term::log::raft::{Node, RaftStatus, Registry};
 use meros_master_usage_core::History;
 use meros_runtime::server::Connection;
 use meros_runtime::sync::lock;
@@ -22,7 +23,6 @@ use tonic::{Code, Request, Response, Status};
 use tracing::{debug, warn};
 
 use super::handle::{Service, Usage};
-use crate::log::raft::{Node, RaftStatus, Registry};
 
 /// In the work directory.
 pub(super) const FILE: &str = "usage-history";

@@ -6,6 +6,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use meros_master_core::{FrameworkSpec, Snapshot, Task};
+use meros_master_term::objects::Objects;
 use meros_master_usage_core::{
     APPS_MAX, AgentReport, Allocation, App, History, Observation, Owner, Round,
 };
@@ -18,7 +19,6 @@ use meros_services::task::{app_of, safe_app_of};
 use super::events::{Event, instance_of};
 use super::handle::{Reports, Usage};
 use super::watch::TasksByApp;
-use crate::objects::Objects;
 
 /// The apps of a framework in a namespace that can get a history in one interval. Each task may have its own name.
 const NEW_APPS_MAX: usize = 1_000;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use meros_master_core::Snapshot;
+use meros_master_term::callers::grpc_caller;
 use meros_master_usage_core::{App, Sample};
 use meros_proto::ids::TaskId;
 use meros_runtime::sync::lock;
@@ -19,7 +20,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::handle::{Service, Usage, app_from};
 use super::rights::Rights;
-use crate::callers::grpc_caller;
 
 const WATCHED_APPS_MAX: usize = 20_000;
 /// For the members of a namespace, who may open many streams.

@@ -1,5 +1,6 @@
 //! The changes of objects that agents cause.
 
+use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::{Home, Status, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec};
@@ -10,7 +11,6 @@ use serde_json::json;
 
 use super::duties::{concerns_creation, deletion, described};
 use super::ledger;
-use crate::objects::{ObjectError, Transaction};
 use crate::volumes::lifecycle::create_volume;
 
 pub(super) fn claim(

@@ -6,13 +6,12 @@
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Limited};
+use meros_master_term::Term;
+use meros_master_term::callers::is_known;
+use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_term::own_calls::ask_as_master;
 use meros_objects::Key;
 use serde_json::Value;
-
-use crate::callers::is_known;
-use crate::directory::{BATCH, MARATHON};
-use crate::own_calls::ask_as_master;
-use crate::term::Term;
 
 /// The kind of a key by which a master asks the leader for such a definition.
 pub(crate) const DEFINED_VOLUME: &str = "defined-volume";

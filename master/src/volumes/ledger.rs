@@ -1,13 +1,12 @@
 //! Loads a name's [`Ledger`] from the objects, and stores what a decision has changed.
 
+use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::{Discarded, Ledger};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Table};
 use meros_proto::cluster_version::Gate;
 use meros_proto::time::Timestamp;
 use serde_json::json;
-
-use crate::objects::{ObjectError, Transaction};
 
 /// The volume `key`, with those entries of its trash that have one of the `ids`.
 pub(super) fn load(

@@ -1,5 +1,6 @@
 //! Creates volumes, and orders the deletion of their data.
 
+use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::{Cause, Discarded, Home, Move, Status, Volume};
 use meros_objects::{Key, Object};
@@ -8,7 +9,6 @@ use meros_proto::time::Timestamp;
 use serde_json::json;
 
 use super::{csi, ledger};
-use crate::objects::{ObjectError, Transaction};
 
 /// A volume at its first use, which the caller has yet to put.
 pub(crate) fn create_volume(

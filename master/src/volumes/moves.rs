@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::{Cause, Discarded, Home, Move, MoveOrder, Status, Volume};
 use meros_objects::{Key, Object};
 use meros_proto::ids::AgentId;
@@ -13,7 +14,6 @@ use serde_json::json;
 
 use super::duties::move_of;
 use super::ledger;
-use crate::objects::{ObjectError, Transaction};
 use crate::volumes::lifecycle::delete_copy;
 
 /// Volumes that move together, with their next statuses. The first is the one that the caller has named.

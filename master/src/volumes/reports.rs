@@ -1,5 +1,6 @@
 //! Takes an agent's report of its copies. Usually it changes nothing, and needs no transaction.
 
+use meros_master_term::objects::{ObjectError, Objects};
 use meros_objects::kinds::volume::{DiskCopy, Home, Ledger, Report, Volume};
 use meros_objects::{Key, check_label_name};
 use meros_proto::cluster_version::Gate;
@@ -9,7 +10,6 @@ use meros_volumes::check_name;
 use tracing::info;
 
 use super::ledger;
-use crate::objects::{ObjectError, Objects};
 
 /// `is_after_loss` is as in [`Report`].
 pub(super) async fn compare(

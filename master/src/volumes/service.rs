@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use meros_master_core::{Answer, Input};
+use meros_master_term::Term;
+use meros_master_term::callers::{authenticate, is_known};
+use meros_master_term::log::raft::Registry;
+use meros_master_term::objects::{ObjectError, Objects};
 use meros_objects::kinds::volume::{Home, Volume};
 use meros_objects::{Key, Object, Spec};
 use meros_proto::ids::AgentId;
@@ -27,11 +31,7 @@ use super::csi;
 use super::duties::{Index, KnownDuties};
 use super::survey::Survey;
 use super::{claims, ledger, moves, reports};
-use crate::callers::{authenticate, is_known};
-use crate::log::raft::Registry;
-use crate::objects::{ObjectError, Objects};
 use crate::secrets::Secrets;
-use crate::term::Term;
 
 /// Enough for a part of a report of copies.
 const REQUEST_BYTES_MAX: usize = 1 << 20;

@@ -10,6 +10,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use meros_master_core::{Answer, Input};
+use meros_master_term::Term;
+use meros_master_term::callers::is_known;
+use meros_master_term::log::raft::Registry;
+use meros_master_term::objects::ObjectError;
 use meros_objects::{Key, Object};
 use meros_proto::cluster_version::Gate;
 use meros_proto::ids::AgentId;
@@ -18,11 +22,6 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-
-use crate::callers::is_known;
-use crate::log::raft::Registry;
-use crate::objects::ObjectError;
-use crate::term::Term;
 
 const ROW: &str = "volume-survey/1";
 /// No claim is granted for so long. Agents that joined after the backup are known only once they have called.

@@ -1,5 +1,6 @@
 //! Takes agents' reports of a volume's writers, and the settings that users give in its spec.
 
+use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Object};
 use meros_proto::cluster_version::Gate;
@@ -8,7 +9,6 @@ use meros_volumes::{Mode, Status, WriterReport};
 use serde_json::json;
 
 use super::claims::update;
-use crate::objects::{ObjectError, Transaction};
 
 /// `disk` is that of the agent that reports.
 pub(super) fn report(

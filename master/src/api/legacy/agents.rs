@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use meros_master_core::encoded;
 use meros_master_core::{AgentView, RecoveredAgent, Snapshot};
+use meros_master_term::convert;
+use meros_master_term::viewer::Viewer;
 use meros_proto::resources::Resources;
 use meros_proto::v1;
 use prost::Message;
@@ -14,8 +16,6 @@ use serde::ser::{SerializeMap, Serializer};
 use crate::api::legacy::resources::ResourceSums;
 use crate::api::legacy::sequence::Sequence;
 use crate::api::reads::agents::drain_info;
-use crate::convert;
-use crate::viewer::Viewer;
 
 /// `AgentInfo.attributes`.
 const ATTRIBUTES: u32 = 5;

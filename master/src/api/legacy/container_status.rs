@@ -16,7 +16,8 @@ impl Serialize for ContainerStatus<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match CommonStatus::read(self.0) {
             Some(common) => common.serialize(serializer),
-            None => crate::convert::kept::<v1::ContainerStatus>(self.0).serialize(serializer),
+            None => meros_master_term::convert::kept::<v1::ContainerStatus>(self.0)
+                .serialize(serializer),
         }
     }
 }

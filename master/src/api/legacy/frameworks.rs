@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use meros_master_core::{FrameworkView, Offer, Snapshot, Task};
+use meros_master_term::convert;
+use meros_master_term::viewer::Viewer;
 use meros_proto::v1;
 use serde::Serialize;
 use serde::ser::Serializer;
@@ -10,8 +12,6 @@ use serde::ser::Serializer;
 use crate::api::legacy::resources::ResourceSums;
 use crate::api::legacy::sequence::Sequence;
 use crate::api::legacy::tasks::{self, ExecutorObject, TaskObject};
-use crate::convert;
-use crate::viewer::Viewer;
 
 /// A framework with its tasks. Serialized without an intermediate copy.
 pub(super) struct FrameworkObject<'a> {

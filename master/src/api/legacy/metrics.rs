@@ -265,12 +265,12 @@ pub(crate) fn prometheus(numbers: &Numbers) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Counters;
+    use meros_master_term::metrics::Counters;
 
     #[test]
     fn every_metric_has_a_description() {
         let mut numbers: Numbers = ALWAYS_ZERO.map(|key| (key.to_owned(), 0.0)).into();
-        numbers.extend(Counters::new().read().map(|(key, _)| (key.to_owned(), 0.0)));
+        numbers.extend(Counters::default().read().map(|(key, _)| (key.to_owned(), 0.0)));
         numbers.extend(metrics::host());
         numbers.extend(latencies(&RunnerMetrics::default(), 0));
         for key in numbers.keys() {

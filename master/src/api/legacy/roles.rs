@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use meros_master_core::{RoleView, Snapshot};
+use meros_master_term::viewer::Viewer;
 use meros_proto::resources::{Name, Quantities, Resources, Scalar};
 use serde::Serialize;
 
 use crate::api::legacy::resources::ResourceSums;
-use crate::viewer::Viewer;
 
 #[derive(Serialize)]
 pub(super) struct Roles {

@@ -15,6 +15,7 @@ use meros_master_core::{
     Input, LaunchTask, LinkRef, Master, Offer, Operation, ReplyTo, SchedulerCall, SchedulerEvent,
     Snapshot, StatusReport, StreamRef, Subscribe,
 };
+use meros_master_term::viewer::Viewer;
 use meros_proto::caller::Caller;
 use meros_proto::ids::{AgentId, FrameworkId, MasterId, StreamId};
 use meros_proto::machine::{Core, Outputs};
@@ -28,7 +29,6 @@ use serde::ser::Serializer;
 use crate::Flags;
 use crate::api::legacy::state;
 use crate::api::legacy::view::json_into;
-use crate::viewer::Viewer;
 
 const AGENTS: u64 = 10_000;
 const FRAMEWORKS: u64 = 100;

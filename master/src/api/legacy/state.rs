@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meros_master_core::Snapshot;
+use meros_master_term::identity::Identity;
+use meros_master_term::viewer::Viewer;
 use meros_proto::v1;
 use serde::Serialize;
 use serde::ser::Serializer;
@@ -11,8 +13,6 @@ use serde::ser::Serializer;
 use crate::api::legacy::sequence::Sequence;
 use crate::api::legacy::version::Build;
 use crate::api::legacy::{agents, frameworks};
-use crate::identity::Identity;
-use crate::viewer::Viewer;
 
 pub(super) struct State<'a> {
     identity: &'a Identity,

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_master_core::{FrameworkView, Snapshot};
+use meros_master_term::identity::Identity;
+use meros_master_term::viewer::Viewer;
 use meros_proto::ids::{AgentId, FrameworkId};
 use meros_proto::v1::TaskState;
 use serde::Serialize;
@@ -10,8 +12,6 @@ use serde::Serialize;
 use crate::api::legacy::agents::{self, AgentObject};
 use crate::api::legacy::frameworks::FrameworkSummary;
 use crate::api::legacy::tasks::all_tasks;
-use crate::identity::Identity;
-use crate::viewer::Viewer;
 
 /// The object has no fields for the newer states DROPPED and GONE.
 const COUNTED: [TaskState; 10] = [

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 
 use meros_master_core::{Snapshot, Status, Task};
+use meros_master_term::viewer::Viewer;
 use meros_runtime::http::Query;
 use serde::Serialize;
 use serde::ser::Serializer;
 
 use crate::api::legacy::sequence::Sequence;
 use crate::api::legacy::tasks::{TaskObject, all_frameworks, all_tasks};
-use crate::viewer::Viewer;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Page {

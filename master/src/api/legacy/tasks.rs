@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use meros_master_core::encoded::{self, Value};
 use meros_master_core::{FrameworkView, Snapshot, Status, Task};
+use meros_master_term::convert;
+use meros_master_term::viewer::Viewer;
 use meros_proto::resources::Resources;
 use meros_proto::time::Timestamp;
 use meros_proto::v1;
@@ -16,8 +18,6 @@ use serde::ser::Serializer;
 use crate::api::legacy::container_status::ContainerStatus;
 use crate::api::legacy::labels::LabelList;
 use crate::api::legacy::resources::ResourceSums;
-use crate::convert;
-use crate::viewer::Viewer;
 
 pub(super) struct TaskObject<'a>(pub(super) &'a Task);
 

@@ -3,6 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use meros_master_core::Snapshot;
+use meros_master_term::identity::Identity;
+use meros_master_term::respond::Rendered;
+use meros_master_term::viewer::Viewer;
 use meros_proto::wire::Encoding;
 use meros_runtime::http::Query;
 use serde::Serialize;
@@ -11,9 +14,6 @@ use crate::api::legacy::{agents, frameworks, metrics, roles, state, summary, tas
 use crate::api::reads::Read;
 use crate::api::views::{ViewRequest, ViewSource};
 use crate::api::{operator, reads};
-use crate::identity::Identity;
-use crate::respond::Rendered;
-use crate::viewer::Viewer;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum View {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
+use meros_master_term::objects::system_user;
 use meros_objects::Spec;
 use meros_objects::kinds::backup_health::Trouble;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
@@ -14,7 +15,6 @@ use meros_web::{Link, cells, show};
 use super::agents;
 use super::context::Context;
 use crate::api::masters::view;
-use crate::objects::system_user;
 
 /// Of each kind.
 const SHOWN_MAX: usize = 10;

@@ -1,14 +1,14 @@
 //! The charts on the pages of apps, agents and the cluster.
 
 use maud::{Markup, html};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_master_usage_core::{Deployment, Metric};
 use meros_web::chart::{self, Chart, Line, Style, Timeline, Unit};
 use warp::reply::Response;
 
 use super::context::Context;
 use crate::api::Api;
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 use crate::usage::Selection;
 
 /// For an agent or the cluster.

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use http::StatusCode;
 use http::header::AUTHORIZATION;
 use meros_master_core::{AgentView, Answer, FrameworkView, Input, ReplyTo, Snapshot, Task};
+use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_term::request::Request;
+use meros_master_term::respond::Rejection;
+use meros_master_term::viewer::Viewer;
 use meros_plugin_api::authn::Realm;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -18,10 +22,6 @@ use tokio::runtime::Handle;
 
 use super::remote::Remote;
 use crate::api::context::Api;
-use crate::directory::{BATCH, MARATHON};
-use crate::request::Request;
-use crate::respond::Rejection;
-use crate::viewer::Viewer;
 
 pub(super) struct Context {
     pub(super) api: Arc<Api>,

@@ -8,6 +8,8 @@ use std::time::Instant;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
 use maud::{Markup, html};
+use meros_master_term::low_priority::run_at_low_priority;
+use meros_master_term::respond::Rejection;
 use meros_plugin_api::authz::Action;
 use meros_proto::time::Timestamp;
 use meros_runtime::client::role;
@@ -21,8 +23,6 @@ use warp::reply::{Reply as _, Response};
 use super::context::{Context, busy};
 use super::sandbox::{Failure, Sandbox};
 use super::{site, tasks};
-use crate::low_priority::run_at_low_priority;
-use crate::respond::Rejection;
 
 const PAGE: &str = "/ui/task/files";
 const PART_BYTES: u64 = 64 << 10;

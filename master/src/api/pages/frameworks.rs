@@ -3,6 +3,8 @@
 use maud::{Markup, html};
 use meros_master_core::allocator::SubscriptionState;
 use meros_master_core::{Answer, FrameworkView, Input};
+use meros_master_term::convert::kept;
+use meros_master_term::directory::MARATHON;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::v1;
 use meros_web::{Link, Page, Table, cells, facts, show};
@@ -11,8 +13,6 @@ use serde_json::json;
 use super::context::{Context, framework_link, operator_call, size};
 use super::tasks;
 use crate::api::why;
-use crate::convert::kept;
-use crate::directory::MARATHON;
 
 pub(super) fn list(cx: &Context) -> Page {
     let found = cx

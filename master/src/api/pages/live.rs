@@ -7,6 +7,9 @@ use futures_util::{StreamExt as _, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use meros_access::not_authorized;
+use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_runtime::client::role;
 use meros_web::Changes;
@@ -15,10 +18,7 @@ use tokio::sync::mpsc;
 use warp::reply::{Reply as _, Response};
 
 use crate::api::Api;
-use crate::directory::{BATCH, MARATHON};
 use crate::front::ask_framework;
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 /// Also has the changes of objects, apps and jobs. It is one stream, because a browser has only six connections.
 pub(super) const OF_ALL: &str = "/ui/changes?all=true";

@@ -29,6 +29,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use meros_access::Subject;
+use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_term::low_priority::run_at_low_priority;
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_objects::{DEFAULT_NAMESPACE, Grant, Policy};
 use meros_plugin_api::authz::{Action, Object};
 use meros_web::{Changes, Menu, Page, Site, User};
@@ -36,10 +40,6 @@ use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use super::context::Api;
-use crate::directory::{BATCH, MARATHON};
-use crate::low_priority::run_at_low_priority;
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 use context::{Context, busy};
 use remote::Remote;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
+use meros_master_term::objects::system_user;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Key, Object, Spec, kinds};
 use meros_plugin_api::authz::{self, Action};
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::context::Context;
 use super::live;
-use crate::objects::system_user;
 
 /// A kind's name, the title of its table, and the path of its page.
 pub(super) type Listed = (&'static str, &'static str, &'static str);

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Limited};
 use maud::{Markup, html};
+use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_term::request::Request;
 use meros_web::url;
 use serde_json::Value;
 
 use crate::api::Api;
-use crate::directory::{BATCH, MARATHON};
 use crate::front::ask_framework;
-use crate::request::Request;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -2,10 +2,10 @@
 
 use maud::{Markup, Render as _, html};
 use meros_master_routing::view::{BackendView, CertificateView, GatewayView, RouteView, View};
+use meros_master_term::directory::MARATHON;
 use meros_web::{Link, Page, cells, show};
 
 use super::context::Context;
-use crate::directory::MARATHON;
 
 pub(super) fn list(cx: &Context) -> Page {
     let page = Page::section("Routes");

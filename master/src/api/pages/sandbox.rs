@@ -12,6 +12,7 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use maud::html;
 use meros_access::{Audience, not_authorized};
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::Action;
 use meros_proto::task_state;
 use meros_runtime::client::role::{self, Answer, Peer, RoleClient};
@@ -23,7 +24,6 @@ use warp::reply::{Reply, Response};
 
 use super::context::{Context, FrameworkTask};
 use crate::front;
-use crate::respond::{self, Rejection};
 
 /// How much of the end of a file is shown at first. A reader that falls further behind skips ahead.
 const TAIL_BYTES: u64 = 256 << 10;

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, Render as _, html};
+use meros_master_term::convert::kept;
+use meros_master_term::directory::MARATHON;
 use meros_proto::services::Endpoint;
 use meros_proto::services::endpoint::Readiness;
 use meros_proto::v1;
@@ -13,8 +15,6 @@ use meros_web::{Link, Page, cells, facts, show};
 
 use super::context::Context;
 use super::ports;
-use crate::convert::kept;
-use crate::directory::MARATHON;
 use crate::services::EndpointViewer;
 
 /// The tasks behind a frontend.

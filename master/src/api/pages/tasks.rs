@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use meros_master_core::{FrameworkView, Status, Task};
+use meros_master_term::convert::{kept, task_status};
 use meros_plugin_api::authz::Action;
 use meros_proto::ids::ContainerId;
 use meros_proto::task_state;
@@ -15,7 +16,6 @@ use meros_web::{Link, Page, Table, cells, facts, show, url};
 
 use super::context::{Context, FrameworkTask, framework_link, size};
 use super::frameworks::page_of;
-use crate::convert::{kept, task_status};
 
 const STATES: &[&str] = &[
     "staging",

@@ -5,14 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_master_core::registry::{Activity, DrainConfig};
 use meros_master_core::{AgentView, Snapshot};
+use meros_master_term::convert::{kept, time_info};
+use meros_master_term::viewer::Viewer;
 use meros_proto::ids::AgentId;
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1;
 use meros_proto::v1::agent_info::capability::Type as Capability;
 use meros_proto::v1::master::response::{GetAgents, get_agents};
-
-use crate::convert::{kept, time_info};
-use crate::viewer::Viewer;
 
 /// All registered agents, and recovered ones that have not reregistered yet.
 pub(super) fn all(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetAgents {

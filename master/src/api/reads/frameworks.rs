@@ -1,11 +1,10 @@
 //! GET_FRAMEWORKS.
 
 use meros_master_core::{FrameworkView, Snapshot};
+use meros_master_term::convert::{inverse_offer, offer, time_info};
+use meros_master_term::viewer::Viewer;
 use meros_proto::resources::{ReservationFormat, Resources};
 use meros_proto::v1::master::response::{GetFrameworks, get_frameworks};
-
-use crate::convert::{inverse_offer, offer, time_info};
-use crate::viewer::Viewer;
 
 /// The frameworks that the viewer may see. `recovered_frameworks` is always empty, as in Mesos
 /// since it has the field `recovered`.

@@ -11,12 +11,11 @@ mod roles;
 pub(crate) mod tasks;
 
 use meros_master_core::Snapshot;
+use meros_master_term::viewer::Viewer;
 use meros_proto::v1;
 use meros_proto::v1::master::call::Type as Asked;
 use meros_proto::v1::master::response::{self, Type};
 use meros_proto::v1::master::{Response as Answer, response::GetState};
-
-use crate::viewer::Viewer;
 
 /// A call that reads the whole cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use meros_master_core::{OperationView, Snapshot};
+use meros_master_term::convert::{kept, operation_status};
+use meros_master_term::viewer::Viewer;
 use meros_proto::v1::master::response::GetOperations;
 use meros_proto::{operation_uuid, v1};
-
-use crate::convert::{kept, operation_status};
-use crate::viewer::Viewer;
 
 /// Operations of frameworks that the viewer may see, on resources of roles that it may see.
 /// Operators' operations finish at once and are never listed.

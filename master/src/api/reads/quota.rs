@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use meros_master_core::Snapshot;
 use meros_master_core::registry::Quota;
+use meros_master_term::viewer::Viewer;
 use meros_proto::resources::{Name, Role, Scalar};
 use meros_proto::v1;
 use meros_proto::v1::quota::{QuotaConfig, QuotaInfo, QuotaStatus};
 use meros_proto::v1::value::Type;
-
-use crate::viewer::Viewer;
 
 /// Quotas of the roles that the viewer may see.
 pub(crate) fn status(snapshot: &Snapshot, viewer: &Viewer<'_>) -> QuotaStatus {

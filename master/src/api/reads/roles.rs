@@ -1,11 +1,10 @@
 //! GET_ROLES and GET_WEIGHTS.
 
 use meros_master_core::{RoleView, Snapshot};
+use meros_master_term::viewer::Viewer;
 use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::v1::master::response::{GetRoles, GetWeights};
-
-use crate::viewer::Viewer;
 
 pub(super) fn all(snapshot: &Snapshot, viewer: &Viewer<'_>) -> GetRoles {
     let role = |role: &RoleView| {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use meros_master_core::{Snapshot, Status, Task};
+use meros_master_term::convert::{kept, task_status};
+use meros_master_term::viewer::Viewer;
 use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::v1::master::response::{GetExecutors, GetTasks, get_executors};
-
-use crate::convert::{kept, task_status};
-use crate::viewer::Viewer;
 
 /// The tasks that the viewer may see. None is ever pending, because an accepted task is sent to its
 /// agent at once.

@@ -7,6 +7,9 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use http_body_util::{BodyExt, Limited};
 use meros_master_core::{AgentView, Answer, Input};
+use meros_master_term::Term;
+use meros_master_term::callers::is_known;
+use meros_master_term::own_calls::post_to_agent;
 use meros_proto::ids::AgentId;
 use meros_restic::{Order, Repository, Work};
 use serde::de::DeserializeOwned;
@@ -14,9 +17,6 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::schedule::RETRY_PAUSE;
-use crate::callers::is_known;
-use crate::own_calls::post_to_agent;
-use crate::term::Term;
 
 /// How long a run waits for an agent, which may be on its way to a new leader.
 const BACKUP_AGENT_WAIT_MAX: Duration = Duration::from_secs(30);

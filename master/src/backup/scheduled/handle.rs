@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use meros_master_term::Term;
+
 use super::repository::Turns;
 use super::schedule::start_runs;
 use crate::secrets::Secrets;
-use crate::term::Term;
 
 pub(crate) struct Backups {
     pub(super) term: Arc<Term>,

@@ -1,9 +1,9 @@
 //! The age, size and health of each backup.
 
+use meros_master_term::objects::Objects;
 use meros_proto::time::Timestamp;
 
 use super::repository::folder_of;
-use crate::objects::Objects;
 
 pub(crate) fn put_metrics(objects: &Objects, now: Timestamp, put: &mut impl FnMut(&str, f64)) {
     for backup in objects.read(|it| Vec::from_iter(it.table.backups().cloned())) {

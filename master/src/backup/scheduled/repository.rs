@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use meros_master_term::Term;
+use meros_master_term::objects::ObjectError;
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::{Key, Object, Table};
 use meros_plugin_api::authn::Realm;
@@ -12,8 +14,6 @@ use meros_runtime::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Backups;
-use crate::objects::ObjectError;
-use crate::term::Term;
 
 /// The field of a destination's status that names the row of its credentials.
 pub(crate) const CREDENTIALS_ID: &str = "credentialsId";

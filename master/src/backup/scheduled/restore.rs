@@ -6,6 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_master_term::Term;
+use meros_master_term::objects::ObjectError::{self, Conflict};
+use meros_master_term::objects::{Objects, Transaction};
 use meros_objects::kinds::backup::Backup;
 use meros_objects::kinds::volume::{Home, Status, Volume};
 use meros_objects::{Key, Object, Spec};
@@ -17,9 +20,6 @@ use tracing::info;
 
 use super::agents;
 use super::routes::describe;
-use crate::objects::ObjectError::{self, Conflict};
-use crate::objects::{Objects, Transaction};
-use crate::term::Term;
 use crate::volumes::lifecycle::{create_volume, delete_on};
 
 /// How long the claims of ended tasks may take to end.

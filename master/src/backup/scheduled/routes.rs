@@ -4,6 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use http::Method;
 use meros_access::not_authorized;
+use meros_master_term::Term;
+use meros_master_term::objects::ObjectError::{self, Conflict, Invalid};
+use meros_master_term::objects::Objects;
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_objects::kinds::backup::{Backup, ClusterBackup, Status};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, check_label_name, check_name};
@@ -15,11 +20,6 @@ use warp::reply::Response;
 use super::restore::{Wish, restore};
 use super::schedule::Task;
 use super::{Backups, agents, repository};
-use crate::objects::ObjectError::{self, Conflict, Invalid};
-use crate::objects::Objects;
-use crate::request::Request;
-use crate::respond::{self, Rejection};
-use crate::term::Term;
 
 const RUN: &str = "/backups/run";
 const VERIFY: &str = "/backups/verify";

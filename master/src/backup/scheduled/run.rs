@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meros_master_term::Term;
+use meros_master_term::objects::Transaction;
 use meros_objects::kinds::backup::{BACKUP_VOLUMES_MAX, CLUSTER, Deletion, Status};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Object};
@@ -16,8 +18,6 @@ use tracing::{info, warn};
 
 use super::schedule::RETRY_PAUSE;
 use super::{Backups, agents, plan_next_run, repository};
-use crate::objects::Transaction;
-use crate::term::Term;
 
 /// Of the snapshots that a run has deleted of a volume, the status names so many.
 const DELETED_NAMED_MAX: usize = 5;

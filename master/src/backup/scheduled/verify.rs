@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use meros_master_term::Term;
+use meros_master_term::objects::Transaction;
 use meros_objects::kinds::backup::{BACKUP_VOLUMES_MAX, CLUSTER};
 use meros_objects::{Key, Object};
 use meros_proto::ids::AgentId;
@@ -17,8 +19,6 @@ use tracing::{info, warn};
 
 use super::schedule::RETRY_PAUSE;
 use super::{Backups, agents, plan_next_verification, repository};
-use crate::objects::Transaction;
-use crate::term::Term;
 
 /// The snapshot that was restored for each volume.
 type Verified = Result<BTreeMap<String, Saved>, String>;

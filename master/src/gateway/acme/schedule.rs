@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use meros_master_routing::Routing;
 use meros_master_routing::orders::{self, Order, Upkeep};
+use meros_master_term::objects::{ObjectError, Transaction, until_resumed};
 use meros_objects::kinds::acme::{AcmeAccount, AcmeCertificate, OrderStatus};
 use meros_objects::{Key, Object};
 use serde_json::json;
@@ -15,7 +16,6 @@ use tracing::{info, warn};
 
 use super::{order, remove_value, store_value};
 use crate::gateway::handle::{Gateways, now};
-use crate::objects::{ObjectError, Transaction, until_resumed};
 
 /// Gateways find a new leader in this time. One that is missing couldn't answer a challenge.
 const START_PAUSE: Duration = Duration::from_secs(3);

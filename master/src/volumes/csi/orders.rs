@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::{Stream, stream};
+use meros_master_term::objects::Objects;
 use meros_objects::kinds::volume::csi::{Need, Node};
 use meros_objects::{Event, Key, Object};
 use meros_runtime::clock::Clock;
@@ -14,7 +15,6 @@ use meros_volume_link::{self as link, CsiOrders};
 use tokio::sync::watch;
 
 use super::rules::{volume_of, with_deletions};
-use crate::objects::Objects;
 
 /// Then an unfinished order may go to another agent, and the trash is searched for volumes whose time is over.
 const TURN: Duration = Duration::from_secs(300);

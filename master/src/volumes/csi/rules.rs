@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use meros_master_term::objects::ObjectError;
 use meros_objects::kinds::secret::Secret;
 use meros_objects::kinds::volume::{Volume, csi};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec, Table};
 use meros_secrets::{Reference, Store};
 use serde_json::json;
-
-use crate::objects::ObjectError;
 
 /// The state of a new volume. Two volumes with one handle would be two writers.
 pub(crate) fn begin(table: &Table, spec: &Volume) -> Result<Option<csi::State>, ObjectError> {

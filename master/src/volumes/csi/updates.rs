@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use meros_master_term::callers::is_private;
+use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::kinds::volume::csi::Change;
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
@@ -13,8 +15,6 @@ use tonic::Request;
 
 use super::orders::Orders;
 use super::rules::{secret_key, volume_of};
-use crate::callers::is_private;
-use crate::objects::{ObjectError, Transaction};
 use crate::secrets::Secrets;
 
 /// `disk` is that of the agent.

@@ -9,6 +9,8 @@ use http::StatusCode;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
+use meros_master_term::request::Request;
+use meros_master_term::respond::Rejection;
 use meros_proto::ids::{AgentId, ContainerId};
 use meros_proto::recordio;
 use meros_proto::v1::agent::{self, ProcessIo, process_io};
@@ -20,8 +22,6 @@ use tokio::time::timeout;
 use super::screen::Size;
 use crate::api::Api;
 use crate::front;
-use crate::request::Request;
-use crate::respond::Rejection;
 
 const SHELL: [&str; 3] = ["/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec /bin/sh"];
 const JSON: &str = "application/json";

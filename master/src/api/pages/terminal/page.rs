@@ -1,6 +1,7 @@
 //! The terminal's page. It starts nothing, and takes no command from its URL.
 
 use maud::html;
+use meros_master_term::viewer::Viewer;
 use meros_plugin_api::authz::Action;
 use meros_proto::v1::TaskState;
 use meros_web::Page;
@@ -8,7 +9,6 @@ use meros_web::Page;
 use super::backlog::SCROLLBACK_LINES;
 use crate::api::pages::context::{Context, FrameworkTask};
 use crate::api::pages::tasks;
-use crate::viewer::Viewer;
 
 /// By the master's rules. The agent applies its own too.
 pub(in crate::api::pages) fn may_open(cx: &Context, (framework, task): FrameworkTask<'_>) -> bool {

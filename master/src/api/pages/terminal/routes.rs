@@ -5,6 +5,8 @@ use std::sync::atomic::Ordering;
 
 use http::{Method, StatusCode};
 use meros_access::not_authorized;
+use meros_master_term::request::Request;
+use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::Action;
 use meros_proto::v1::TaskState;
 use serde_json::json;
@@ -18,8 +20,6 @@ use super::{may_open, output};
 use crate::api::Api;
 use crate::api::pages::context::Context;
 use crate::api::pages::{sandbox, tasks};
-use crate::request::Request;
-use crate::respond::{self, Rejection};
 
 const INPUT_BYTES_MAX: usize = 64 << 10;
 const CTRL_C: u8 = 3;

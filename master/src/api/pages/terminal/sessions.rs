@@ -4,13 +4,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, Weak};
 
 use http::StatusCode;
+use meros_master_term::request::Request;
+use meros_master_term::respond::Rejection;
 use meros_runtime::sync::lock;
 use tokio::sync::watch;
 
 use super::command::Command;
 use super::screen::Size;
-use crate::request::Request;
-use crate::respond::Rejection;
 
 const TERMINALS_MAX: usize = 100;
 const USER_TERMINALS_MAX: usize = 10;

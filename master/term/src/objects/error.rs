@@ -1,0 +1,47 @@
+//! Why a request about objects fails.
+
+use http::StatusCode;
+use meros_objects::Key;
+use tonic::{Code, Status};
+
+use crate::respond::Rejection;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ObjectError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("{0}")]
+    Forbidden(String),
+    #[error("there is no {0}")]
+    Missing(Key),
+    /// The request is valid, but not with the objects that exist.
+    #[error("{0}")]
+    Conflict(String),
+    /// A change may have been committed nevertheless.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<Status> for ObjectError {
+    fn from(status: Status) -> Self {
+        let message = status.message().to_owned();
+        match status.code() {
+            Code::InvalidArgument => Self::Invalid(message),
+            Code::ResourceExhausted => Self::Conflict(message),
+            _ => Self::Unavailable(message),
+        }
+    }
+}
+
+impl From<ObjectError> for Rejection {
+    fn from(error: ObjectError) -> Self {
+        let status = match error {
+            ObjectError::Invalid(_) => StatusCode::BAD_REQUEST,
+            ObjectError::Forbidden(_) => StatusCode::FORBIDDEN,
+            ObjectError::Missing(_) => StatusCode::NOT_FOUND,
+            ObjectError::Conflict(_) => StatusCode::CONFLICT,
+            ObjectError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.to_string())
+    }
+}

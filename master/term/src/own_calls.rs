@@ -1,0 +1,38 @@
+//! Requests that the leader sends to other roles in its own name.
+
+use http::header;
+use meros_runtime::client::role::{self, Answer};
+
+use crate::directory::Route;
+use crate::term::Term;
+
+/// Sends GET to a framework, with the right to read.
+pub async fn ask_as_master(term: &Term, name: &str, path: &str) -> Option<Answer> {
+    let Route { peer, address, audience } = term.directory.framework(name)?;
+    let mut sent = http::Request::get(path).body(role::whole("")).ok()?;
+    let viewer = meros_access::Subject {
+        grants: vec!["cluster-viewer".to_owned()],
+        ..meros_access::Subject::key_holder()
+    };
+    let assertion = term.guard.assertion(audience, &viewer.into_caller(None));
+    sent.headers_mut()
+        .extend(assertion.and_then(|it| Some((header::AUTHORIZATION, it.try_into().ok()?))));
+    term.roles.send(&peer, &address, sent).await.ok()
+}
+
+/// Sends an agent an order, with all rights.
+pub async fn post_to_agent(
+    term: &Term,
+    id: &str,
+    path: &str,
+    body: String,
+) -> Result<Answer, String> {
+    let Route { peer, address, audience } = term.directory.agent(term, id).await?;
+    let mut sent = http::Request::post(path);
+    let master = meros_access::Subject::key_holder().into_caller(None);
+    if let Some(assertion) = term.guard.assertion(audience, &master) {
+        sent = sent.header(header::AUTHORIZATION, assertion);
+    }
+    let sent = sent.body(role::whole(body)).map_err(|it| it.to_string())?;
+    term.roles.send(&peer, &address, sent).await.map_err(|it| it.to_string())
+}

@@ -1,0 +1,161 @@
+//! The gRPC service `meros.trust.v1.Enrolment`: issues certificates to hosts that join, and renews them.
+//! Every master provides it.
+//!
+//! A server chooses its host names when it joins. An agent or gateway gets none, so no client can take it for a server.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use meros_master_core::registry::Trust;
+use meros_proto::ids::AgentId;
+use meros_proto::trust::enrolment_server::Enrolment;
+use meros_proto::trust::{EnrolRequest, Enrolled, PublicKey, RenewRequest};
+use meros_proto::versions;
+use meros_runtime::server::Connection;
+use meros_runtime::tls::Party;
+use meros_runtime::tls::certificate::{self, Certificate, holder_name};
+use meros_runtime::tls::enrol::AFTER_AUTHORITY;
+use meros_runtime::tls::token::Digest;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status};
+use tracing::{info, warn};
+
+use super::authority::{certify, former};
+use super::join_tokens::{self, BadToken};
+use crate::log::raft::{Node, Registry};
+
+/// More names than any host needs.
+pub const NAMES_MAX: usize = 64;
+
+pub struct EnrolmentService {
+    registry: Node<Registry>,
+    stopping: CancellationToken,
+}
+
+impl EnrolmentService {
+    pub fn new(registry: Node<Registry>, stopping: CancellationToken) -> Self {
+        Self { registry, stopping }
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Registry) -> T) -> Result<T, Status> {
+        self.registry.read_state(read).map_err(|error| Status::unavailable(error.to_string()))
+    }
+
+    fn trust(&self) -> Result<Arc<Trust>, Status> {
+        self.read(|registry| registry.state().trust().cloned())?.ok_or_else(|| {
+            Status::failed_precondition("nobody can join this cluster: start a master with --init")
+        })
+    }
+
+    /// Returns when the authority with the digest `old` has been replaced.
+    async fn replaced(&self, old: Digest) -> Result<(), Status> {
+        let mut trust = self.read(Registry::trust)?;
+        let is_next = |trust: &Option<Arc<Trust>>| {
+            let former = trust.as_ref().and_then(|trust| trust.former.as_ref());
+            former.is_some_and(|former| Digest::of(&former.certificate) == old)
+        };
+        let waiting = async { trust.wait_for(is_next).await.is_ok() };
+        match self.stopping.run_until_cancelled(waiting).await {
+            Some(true) => Ok(()),
+            _ => Err(Status::unavailable("the master stops")),
+        }
+    }
+
+    /// Whether the next certificate after `shown` may have `name`.
+    fn may_have(&self, shown: &Certificate, name: &str) -> Result<bool, Status> {
+        if shown.party() != Party::Agent {
+            return Ok(certificate::is_server_name(name) && shown.has_name(name));
+        }
+        let Some(Ok(id)) = certificate::agent_in(name).map(AgentId::parse) else {
+            return Ok(false);
+        };
+        let is_holder =
+            self.read(|it| it.state().holders().of(&id).map(|it| it == shown.holder()))?;
+        Ok(is_holder.unwrap_or_else(|| shown.agent_name().as_deref() == Some(name)))
+    }
+
+    fn certify(
+        &self,
+        party: Party,
+        point: &[u8],
+        names: &[String],
+    ) -> Result<Response<Enrolled>, Status> {
+        let trust = self.trust()?;
+        let issued = certify(&trust, party, point, names).map_err(Status::invalid_argument)?;
+        Ok(Response::new(Enrolled {
+            certificate: issued.certificate.into(),
+            authority: trust.certificate.clone(),
+            until: issued.until.as_secs(),
+            masters: self.registry.membership().borrow().addresses.clone(),
+            bridge: former(&trust).map(|(former, _)| former.bridge.clone()).unwrap_or_default(),
+        }))
+    }
+}
+
+#[tonic::async_trait]
+impl Enrolment for EnrolmentService {
+    async fn enrol(&self, request: Request<EnrolRequest>) -> Result<Response<Enrolled>, Status> {
+        let peer = request.extensions().get::<Connection>().map(|connection| connection.peer);
+        let EnrolRequest { hello, party, secret, key } = request.into_inner();
+        versions::greeted(hello.as_ref()).map_err(Status::failed_precondition)?;
+        let (trust, now) = (self.trust()?, SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        let party = Party::parse(&party).ok_or(BadToken::Invalid);
+        let party = party.and_then(|it| join_tokens::check(&trust, it, &secret, now).map(|()| it));
+        let party = party.map_err(|why| {
+            warn!(
+                ?peer,
+                expired = why == BadToken::Expired,
+                "refused a host with an invalid join token"
+            );
+            Status::permission_denied(why.to_string())
+        })?;
+        let PublicKey { point, mut names } = checked(key)?;
+        match party {
+            Party::Agent => names = vec![holder_name(&certificate::holder_of(&point))],
+            Party::Gateway => names.clear(),
+            _ => names.retain(|name| certificate::is_server_name(name)),
+        }
+        let certified = self.certify(party, &point, &names)?;
+        info!(?peer, party = party.as_str(), "a host joined");
+        Ok(certified)
+    }
+
+    async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<Enrolled>, Status> {
+        let shown = request.extensions().get::<Connection>().and_then(|it| it.certificate.clone());
+        let shown =
+            shown.ok_or_else(|| Status::unauthenticated("it shows no valid certificate"))?;
+        let after =
+            request.metadata().get(AFTER_AUTHORITY).filter(|_| shown.party() != Party::Agent);
+        if let Some(old) = after.and_then(|it| it.to_str().ok()?.parse().ok()) {
+            self.replaced(old).await?;
+        }
+        let PublicKey { point, mut names } = checked(request.into_inner().key)?;
+        if shown.party() == Party::Agent {
+            // Release 0.2.0 put host names into them.
+            names.retain(|name| certificate::is_reserved(name));
+            names.truncate(1);
+        }
+        if shown.party() == Party::Gateway {
+            names.clear();
+        }
+        for name in &names {
+            if !self.may_have(&shown, name)? {
+                return Err(Status::permission_denied("it asks for a name that isn't its own"));
+            }
+        }
+        if shown.party() == Party::Agent {
+            names.insert(0, holder_name(shown.holder()));
+        }
+        self.certify(shown.party(), &point, &names)
+    }
+}
+
+fn checked(key: Option<PublicKey>) -> Result<PublicKey, Status> {
+    match key {
+        None => Err(Status::invalid_argument("it shows no key")),
+        Some(key) if key.names.len() > NAMES_MAX => {
+            Err(Status::invalid_argument(format!("it asks for more than {NAMES_MAX} host names")))
+        }
+        Some(key) => Ok(key),
+    }
+}

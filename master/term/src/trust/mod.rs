@@ -1,0 +1,31 @@
+//! The cluster's own public key infrastructure: members have certificates of an authority that the
+//! masters share.
+//!
+//! The authority's key is in the registry ([`meros_master_core::registry::Trust`]), so that any
+//! master can sign certificates. [`authority`] signs, [`enrolment`] first checks a new host's token
+//! ([`join_tokens`]), [`renewal`] renews this master's own certificate, and [`revocation`] shuts out removed
+//! agents.
+//!
+//! The authority can be replaced without downtime. The old one also signs the new one's
+//! certificate, and that signature is sent along with certificates of the new one, so members that
+//! know only the old one still accept them. Masters trust both until the last certificate of the
+//! old one has expired. Connected agents get new certificates immediately.
+
+mod authority;
+mod enrolment;
+mod join_commands;
+mod join_tokens;
+mod renewal;
+mod revocation;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use authority::{create_authority, new_secrets, replacement};
+pub use enrolment::{EnrolmentService, NAMES_MAX};
+pub use join_commands::print_join_commands;
+pub use join_tokens::tokens;
+pub use renewal::{CertificateRenewer, has_names};
+pub use revocation::Revocations;
+
+/// From this version of the cluster on, all masters know expiring tokens and the certificates of agents.
+pub const CLUSTER_VERSION: u32 = 5;
