@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 
 use meros_access::Guard;
 use meros_master_core::{Answer, Config as CoreConfig, FaultDomain, Input, Master, TrustOrder};
+use meros_master_secrets::Secrets;
 use meros_master_term::connections::Connections;
 use meros_master_term::directory::Directory;
 use meros_master_term::log::raft::{LeaderLog, Membership, Node, RaftStatus, Registry};
@@ -36,7 +37,6 @@ use crate::gateway::{self, Gateways};
 use crate::limits::RateLimit;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::{self, Networks};
-use crate::secrets::Secrets;
 use crate::server::{AgentHandler, Handlers};
 use crate::services::{self, Hub};
 use crate::usage::{self, Usage};

@@ -35,7 +35,6 @@ mod gateway;
 mod namespaces;
 mod networks;
 mod plugins;
-mod secrets;
 mod sso;
 mod usage;
 mod volumes;

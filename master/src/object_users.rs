@@ -2,6 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use meros_master_core::{Answer, Input, Task};
+use meros_master_secrets::FindUser;
 use meros_master_term::convert::kept;
 use meros_master_term::log::raft::redirect_to_leader;
 use meros_objects::kinds::namespace::Namespace;
@@ -15,7 +16,6 @@ use meros_secrets::{places, split_grant};
 use tonic::Status;
 
 use crate::api::Api;
-use crate::secrets::FindUser;
 
 impl FindUser for Api {
     fn find_user(&self, key: Key) -> BoxFuture<'_, Result<Option<String>, Status>> {

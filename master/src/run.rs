@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::{BoxFuture, OptionFuture};
 use meros_access::{Audience, Guard, GuardError};
 use meros_master_raft::RequestError;
+use meros_master_secrets as secrets;
+use meros_master_secrets::{PeerService, Secrets};
 use meros_master_store::Limits;
 use meros_master_term::log::LogError;
 use meros_master_term::log::raft::{
@@ -44,7 +46,6 @@ use crate::api_tokens::TokenCheck;
 use crate::config::Config;
 use crate::leadership::{EndReason, Leadership};
 use crate::object_routes::ObjectRoutes;
-use crate::secrets::{self, PeerService, Secrets};
 use crate::server::{AgentHandler, Handlers, SharedHandlers};
 use crate::services::{self, Hub};
 use crate::sso::{self, SignOn};

@@ -143,10 +143,26 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "meros-master-secrets",
+        &[
+            "meros-access",
+            "meros-master-core",
+            "meros-master-term",
+            "meros-objects",
+            "meros-plugin-api",
+            "meros-plugin-host",
+            "meros-proto",
+            "meros-secrets",
+            "meros-runtime",
+            "meros-volumes",
+        ],
+    ),
+    (
         "meros-master",
         &[
             "meros-access",
             "meros-master-core",
+            "meros-master-secrets",
             "meros-master-store",
             "meros-master-raft",
             "meros-master-routing",

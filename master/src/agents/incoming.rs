@@ -223,7 +223,7 @@ fn operation_update(update: link::OperationUpdate) -> Result<OperationReport, In
 fn executor_report(report: link::ExecutorReport) -> Result<ExecutorReport, InvalidMessage> {
     let kind = MessageKind("executor report");
     let mut info: v1::ExecutorInfo = kind.decoded("executor_info", &report.executor_info)?;
-    crate::secrets::remove_grants(&mut info);
+    meros_master_secrets::remove_grants(&mut info);
     Ok(ExecutorReport {
         framework: kind.framework(&report.framework_id)?,
         spec: ExecutorSpec::from_proto(&info).map_err(kind.invalid("executor_info"))?,

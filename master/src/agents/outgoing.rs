@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_master_core::AgentMessage;
 use meros_master_core::registry::Trust;
+use meros_master_secrets::LinkGrants;
 use meros_master_term::convert::kept;
 use meros_master_term::log::raft::Membership;
 use meros_proto::ids::FrameworkId;
@@ -13,8 +14,6 @@ use meros_proto::resources::Role;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::tls::token::Digest;
-
-use crate::secrets::LinkGrants;
 
 pub fn message(message: AgentMessage) -> FromMaster {
     FromMaster { message: Some(content(message, None)) }

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use meros_master_core::PatternLimits;
+use meros_master_secrets::Secrets;
 use meros_master_term::Term;
 
 use crate::api::subscriptions::Subscriptions;
@@ -12,7 +13,6 @@ use crate::backup::scheduled::Backups;
 use crate::gateway::Gateways;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
-use crate::secrets::Secrets;
 use crate::services::{Hub, Reports};
 use crate::usage::Usage;
 

@@ -115,7 +115,7 @@ pub(super) async fn check(
     if let CheckedCall::Other { call: SchedulerCall::Accept { operations, .. }, .. } = &mut checked
     {
         super::authorize::reject_unauthorized(&api.guard, &request.caller, operations);
-        crate::secrets::refuse(&refusals, operations);
+        meros_master_secrets::refuse(&refusals, operations);
     }
     if let CheckedCall::Other { call: SchedulerCall::Extension(call), .. } = &mut checked
         && let ExtensionCall::Fetch(fetch) = &mut **call

@@ -4,9 +4,8 @@ use std::path::Path;
 use std::{fs, io};
 
 use bytes::Bytes;
+use meros_master_secrets::are_keys_intact;
 use meros_runtime::{private, whole_file};
-
-use crate::secrets::are_keys_intact;
 
 const FOLDER: &str = "keys";
 /// The file with the keys of the secrets.

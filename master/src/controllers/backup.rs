@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meros_master_secrets::Secrets;
 use meros_master_term::objects::row_of;
 use meros_objects::kinds::backup::{Backup, Verification};
 use meros_objects::kinds::backup_destination::Destination;
@@ -14,7 +15,6 @@ use super::{Completion, Controller, Later, ObjectError, Transaction};
 use crate::backup::scheduled::{
     CREDENTIALS_ID, destination_of, plan_next_run, plan_next_verification,
 };
-use crate::secrets::Secrets;
 
 /// The most backups of a namespace other than `default`: their statuses grow without a check of its space.
 const BACKUPS_MAX: usize = 100;

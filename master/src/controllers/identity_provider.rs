@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meros_master_secrets::Secrets;
 use meros_master_term::objects::row_of;
 use meros_objects::kinds::identity_provider::{IdentityProvider, ProviderStatus};
 use meros_objects::{Kind, Object, Spec};
@@ -9,7 +10,6 @@ use serde::Deserialize as _;
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::secrets::Secrets;
 use crate::sso;
 
 const PROVIDERS_MAX: usize = 16;

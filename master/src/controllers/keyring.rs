@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use meros_master_secrets::Secrets;
 use meros_objects::kinds::keyring::{Keyring, KeysInUse};
 use meros_objects::{Kind, Object, Spec};
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::secrets::Secrets;
 
 pub(super) struct Keyrings(pub(super) Arc<Secrets>);
 

@@ -22,13 +22,12 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use meros_master_secrets::Secrets;
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_master_term::request::SHORT_BODY_BYTES_MAX;
 use meros_objects::kinds::backup::{Backup, ClusterBackup};
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::{Key, Kind, Object, Spec};
-
-use crate::secrets::Secrets;
 
 /// The result of a controller's step that may wait.
 pub(crate) type Later<'a, T> = BoxFuture<'a, Result<T, ObjectError>>;

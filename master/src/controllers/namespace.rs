@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_master_secrets::Secrets;
 use meros_master_term::objects::Objects;
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::domain::Domain;
@@ -16,7 +17,6 @@ use serde_json::json;
 use super::secret::remove_values;
 use super::user_group::members_of;
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::secrets::Secrets;
 use crate::volumes::csi;
 use crate::volumes::lifecycle::order_deletion;
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meros_master_secrets::Secrets;
 use meros_networks::overlap;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_host::NetworkHost;
@@ -12,7 +13,6 @@ use meros_objects::{Key, Kind, Object, Spec};
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
 use crate::networks::range_key;
-use crate::secrets::Secrets;
 
 /// The most pools.
 const POOLS_MAX: usize = 32;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_master_secrets::Secrets;
 use meros_objects::kinds::volume::{TRASH_SECONDS, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Kind, Object, Spec};
 use meros_proto::ids::AgentId;
 
 use super::{Controller, Later, ObjectError, Transaction};
-use crate::secrets::Secrets;
 use crate::volumes::csi;
 use crate::volumes::lifecycle::{begin, order_deletion};
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use meros_master_routing::pem::Bundle;
 use meros_master_routing::{Loaded, Routing};
+use meros_master_secrets::Secrets;
 use meros_master_term::objects::ObjectError;
 use meros_objects::kinds::acme::{AcmeCertificate, OrderStatus};
 use meros_objects::kinds::certificate::Certificate;
@@ -15,7 +16,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::handle::{Gateways, RETRY_PAUSE, now};
 use super::sources::next_change;
-use crate::secrets::Secrets;
 
 const KINDS: [&str; 2] = [Certificate::KIND.name, AcmeCertificate::KIND.name];
 /// So many earlier versions are tried while the current one is unusable.

@@ -11,6 +11,7 @@ use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, StatusCode};
 use meros_access::{Guard, Subject, not_authorized};
+use meros_master_secrets::Secrets;
 use meros_master_term::objects::{ObjectError, Objects, check_removal};
 use meros_master_term::request::{self, Request, is_read};
 use meros_master_term::respond::{self, Rejection};
@@ -31,7 +32,6 @@ use warp::reply::Response;
 use warp::{Filter, Reply};
 
 use crate::controllers::{self, Controller};
-use crate::secrets::Secrets;
 
 /// Begins all paths.
 pub(crate) const PREFIX: &str = "/objects/";

@@ -14,6 +14,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use meros_access::audit::Principal;
 use meros_access::{Failures, api_token};
+use meros_master_secrets::Secrets;
 use meros_objects::kinds::identity_provider::{IdentityProvider, ProviderStatus};
 use meros_objects::{Key, Spec};
 use meros_runtime::server::Connection;
@@ -30,7 +31,6 @@ use super::provider::{Grant, Provider, Redeemed};
 use super::sessions::{self, Source};
 use crate::api_tokens::TokenCheck;
 use crate::front::session;
-use crate::secrets::Secrets;
 
 const ORDER_BYTES_MAX: usize = 16 << 10;
 const ORDER_TIMEOUT: Duration = Duration::from_secs(10);

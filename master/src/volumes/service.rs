@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use meros_master_core::{Answer, Input};
+use meros_master_secrets::Secrets;
 use meros_master_term::Term;
 use meros_master_term::callers::{authenticate, is_known};
 use meros_master_term::log::raft::Registry;
@@ -31,7 +32,6 @@ use super::csi;
 use super::duties::{Index, KnownDuties};
 use super::survey::Survey;
 use super::{claims, ledger, moves, reports};
-use crate::secrets::Secrets;
 
 /// Enough for a part of a report of copies.
 const REQUEST_BYTES_MAX: usize = 1 << 20;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use meros_master_secrets::Secrets;
 use meros_master_term::Term;
 
 use super::repository::Turns;
 use super::schedule::start_runs;
-use crate::secrets::Secrets;
 
 pub(crate) struct Backups {
     pub(super) term: Arc<Term>,

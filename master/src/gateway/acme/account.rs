@@ -3,12 +3,12 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use instant_acme::{Account, Error, ExternalAccountKey, NewAccount};
+use meros_master_secrets::Secrets;
 use meros_master_term::objects::{ObjectError, Transaction, row_of};
 use meros_objects::Object;
 use meros_objects::kinds::acme::{AcmeAccount, VALUE_ID};
 
 use super::client::{Client, is_problem};
-use crate::secrets::Secrets;
 
 /// Returns the account's URL and credentials. It keeps the present account if that is still valid for `spec`.
 pub(crate) async fn register(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_master_secrets::Secrets;
 use meros_master_term::callers::is_private;
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::Volume;
@@ -15,7 +16,6 @@ use tonic::Request;
 
 use super::orders::Orders;
 use super::rules::{secret_key, volume_of};
-use crate::secrets::Secrets;
 
 /// `disk` is that of the agent.
 pub(crate) async fn update(

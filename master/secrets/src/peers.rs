@@ -113,7 +113,7 @@ impl Peers {
 }
 
 /// The service `meros.trust.v1.SecretPeers`.
-pub(crate) struct PeerService(pub(crate) Arc<Secrets>);
+pub struct PeerService(pub Arc<Secrets>);
 
 #[tonic::async_trait]
 impl SecretPeers for PeerService {

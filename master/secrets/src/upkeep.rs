@@ -22,7 +22,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 impl Secrets {
     /// Never returns.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         tokio::join!(self.changes.follow(&self.objects), self.follow_keyring());
     }
 

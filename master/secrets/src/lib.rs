@@ -9,6 +9,8 @@
 //!
 //! Invariant: a key is on the disks of a majority of masters before anything is encrypted with it.
 
+#![allow(missing_docs, reason = "internal crate: names and types document themselves")]
+
 mod changes;
 mod delivery;
 mod grants;
@@ -20,9 +22,9 @@ mod upkeep;
 mod usage;
 mod volumes;
 
-pub(crate) use delivery::Delivery;
-pub(crate) use handle::{Parts, Secrets};
-pub(crate) use keys::are_keys_intact;
-pub(crate) use launches::{LinkGrants, refuse, remove_grants};
-pub(crate) use peers::PeerService;
-pub(crate) use usage::FindUser;
+pub use delivery::Delivery;
+pub use handle::{Parts, Secrets};
+pub use keys::are_keys_intact;
+pub use launches::{LinkGrants, refuse, remove_grants};
+pub use peers::PeerService;
+pub use usage::FindUser;

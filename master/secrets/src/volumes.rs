@@ -23,7 +23,7 @@ impl Secrets {
     }
 
     /// For a reference without options.
-    pub(crate) async fn grant_by_name(
+    pub async fn grant_by_name(
         &self,
         agent: &AgentId,
         volume: &Key,
@@ -34,7 +34,7 @@ impl Secrets {
     }
 
     /// The namespace of the task that `agent` was sent with this reference.
-    pub(crate) async fn granted_namespace(
+    pub async fn granted_namespace(
         &self,
         agent: &AgentId,
         reference: &Reference,

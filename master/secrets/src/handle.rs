@@ -27,23 +27,23 @@ use super::usage::{FindUser, Usage};
 const LOOKUPS_MAX: usize = 32;
 
 /// What [`Secrets`] is made of.
-pub(crate) struct Parts {
-    pub(crate) objects: Objects,
-    pub(crate) rows: ReservedRows,
-    pub(crate) registry: Node<Registry>,
-    pub(crate) identities: Identities,
+pub struct Parts {
+    pub objects: Objects,
+    pub rows: ReservedRows,
+    pub registry: Node<Registry>,
+    pub identities: Identities,
     /// This master's, as the others know it.
-    pub(crate) address: String,
+    pub address: String,
     /// Whether it listens only there.
-    pub(crate) is_on_loopback: bool,
-    pub(crate) keys_file: PathBuf,
-    pub(crate) resolvers: Vec<Arc<dyn SecretResolver>>,
+    pub is_on_loopback: bool,
+    pub keys_file: PathBuf,
+    pub resolvers: Vec<Arc<dyn SecretResolver>>,
     /// Further resolvers, which may change at any time.
-    pub(crate) plugins: Host,
+    pub plugins: Host,
 }
 
-pub(crate) struct Secrets {
-    pub(crate) objects: Objects,
+pub struct Secrets {
+    pub objects: Objects,
     pub(super) rows: ReservedRows,
     pub(super) keys: Keys,
     pub(super) peers: Peers,
@@ -57,7 +57,7 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    pub(crate) fn open(parts: Parts) -> io::Result<Arc<Self>> {
+    pub fn open(parts: Parts) -> io::Result<Arc<Self>> {
         let has_peers = parts.registry.membership().borrow().votes.len() > 1;
         Ok(Arc::new(Self {
             objects: parts.objects,
@@ -75,12 +75,12 @@ impl Secrets {
     }
 
     /// This master leads for as long as `leader` exists.
-    pub(crate) fn lead(&self, leader: Weak<dyn FindUser>) {
+    pub fn lead(&self, leader: Weak<dyn FindUser>) {
         self.usage.lead(leader);
     }
 
     /// Without certificates anybody who reaches the master could pass for an agent, or listen in.
-    pub(crate) fn check_protection(&self) -> Result<(), String> {
+    pub fn check_protection(&self) -> Result<(), String> {
         (self.is_on_loopback || self.peers.has_certificates()).then_some(()).ok_or_else(|| {
             "secrets need a cluster with certificates (meros master --init), or a master that listens \
              only on 127.0.0.1"
@@ -88,23 +88,23 @@ impl Secrets {
         })
     }
 
-    pub(crate) fn versions(&self, key: &Key) -> Option<Versions> {
+    pub fn versions(&self, key: &Key) -> Option<Versions> {
         self.objects.read(|it| it.table.get(key).cloned()).map(|it| Versions::of(&it))
     }
 
     /// A task that uses a secret or config.
-    pub(crate) async fn find_user(&self, key: &Key) -> Result<Option<String>, ObjectError> {
+    pub async fn find_user(&self, key: &Key) -> Result<Option<String>, ObjectError> {
         self.objects.catch_up().await?;
         self.versions(key).ok_or_else(|| ObjectError::Missing(key.clone()))?;
         self.ask_for_user(key).await
     }
 
-    pub(crate) fn objects(&self) -> &Objects {
+    pub fn objects(&self) -> &Objects {
         &self.objects
     }
 
     /// Asks the leader what uses a secret, a config, a volume, a network, a range of addresses or the name of a namespace.
-    pub(crate) async fn ask_for_user(&self, key: &Key) -> Result<Option<String>, ObjectError> {
+    pub async fn ask_for_user(&self, key: &Key) -> Result<Option<String>, ObjectError> {
         Ok(match self.peers.other_leader() {
             Some(leader) => self.peers.find_user(&leader, key).await?,
             None => self.usage.find_user(key.clone()).await?,
@@ -112,7 +112,7 @@ impl Secrets {
     }
 
     /// The value of a version that this master's objects have.
-    pub(crate) async fn read(&self, key: &Key, version: &str) -> Result<Bytes, ObjectError> {
+    pub async fn read(&self, key: &Key, version: &str) -> Result<Bytes, ObjectError> {
         let row = row_of(key, version);
         let sealed = self.rows.local(row.clone()).await?;
         let sealed = sealed.ok_or_else(|| ObjectError::Missing(key.clone()))?.value;
@@ -126,12 +126,7 @@ impl Secrets {
     }
 
     /// Encrypts a value with the current key, after [`Secrets::prepare_key`].
-    pub(crate) fn seal(
-        &self,
-        table: &Table,
-        row: &str,
-        value: &[u8],
-    ) -> Result<Vec<u8>, ObjectError> {
+    pub fn seal(&self, table: &Table, row: &str, value: &[u8]) -> Result<Vec<u8>, ObjectError> {
         let sealed =
             table.keyring().and_then(|(_, keys)| self.keys.seal(&keys.current, row, value));
         sealed.ok_or_else(|| {
@@ -140,7 +135,7 @@ impl Secrets {
     }
 
     /// Gets the current key, and creates the first one.
-    pub(crate) async fn prepare_key(&self) -> Result<(), ObjectError> {
+    pub async fn prepare_key(&self) -> Result<(), ObjectError> {
         if let Some(current) = self.key_for(1).await? {
             let first = Object {
                 key: Keyring::key(),
@@ -161,7 +156,7 @@ impl Secrets {
     }
 
     /// If `generation` is the next one: the id of a new key that a majority of masters has stored.
-    pub(crate) async fn key_for(&self, generation: u64) -> Result<Option<String>, ObjectError> {
+    pub async fn key_for(&self, generation: u64) -> Result<Option<String>, ObjectError> {
         self.objects.catch_up().await?;
         if self.objects.read(|it| it.table.keyring()).map_or(0, |it| it.0) + 1 != generation {
             return Ok(None);

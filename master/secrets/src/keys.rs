@@ -182,7 +182,7 @@ fn parse(file: &[u8]) -> Option<Parsed> {
 }
 
 /// Whether this content of the file has no damage that a start would find.
-pub(crate) fn are_keys_intact(file: &[u8]) -> bool {
+pub fn are_keys_intact(file: &[u8]) -> bool {
     parse(file).is_some_and(|parsed| parsed.damaged_line.is_none())
 }
 
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn the_stored_samples_are_read() {
-        let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/formats/0.3.0");
+        let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/formats/0.3.0");
         let keys = Keys::open(folder.join("secret-keys"), false).expect("it is valid");
         let sealed = fs::read(folder.join("secret-value")).expect("it is there");
         let value = keys.unseal("values/1/secret/default/db/0", &sealed);

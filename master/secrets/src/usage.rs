@@ -9,7 +9,7 @@ use meros_runtime::sync::lock;
 use tonic::Status;
 
 /// Implemented where all features are known.
-pub(crate) trait FindUser: Send + Sync {
+pub trait FindUser: Send + Sync {
     /// The id of a task that uses it. For a namespace, a description of what exists under its name.
     fn find_user(&self, key: Key) -> BoxFuture<'_, Result<Option<String>, Status>>;
 }

@@ -32,7 +32,7 @@ pub(crate) type Refusals = HashMap<String, String>;
 
 impl Secrets {
     /// Doesn't wait unless a task has a reference.
-    pub(crate) async fn check_launches(&self, accept: &v1::scheduler::call::Accept) -> Refusals {
+    pub async fn check_launches(&self, accept: &v1::scheduler::call::Accept) -> Refusals {
         let (mut tasks, mut has_volumes) = (Vec::new(), false);
         for operation in &accept.operations {
             let single = operation.launch.iter().flat_map(|it| &it.task_infos);
@@ -75,7 +75,7 @@ impl Secrets {
     }
 
     /// Also makes sure that a task gets no version older than one that was acknowledged.
-    pub(crate) async fn prepare_grants(&self) -> Result<(), ObjectError> {
+    pub async fn prepare_grants(&self) -> Result<(), ObjectError> {
         if self.grants.is_loaded() && self.peers.registry.sole_member_term().is_some() {
             return Ok(());
         }
@@ -159,7 +159,7 @@ impl Secrets {
 }
 
 /// Makes the refused tasks of an ACCEPT fail.
-pub(crate) fn refuse(refusals: &Refusals, operations: &mut [Operation]) {
+pub fn refuse(refusals: &Refusals, operations: &mut [Operation]) {
     for operation in operations.iter_mut().filter(|_| !refusals.is_empty()) {
         let (Operation::Launch { tasks, .. } | Operation::LaunchGroup { tasks, .. }) = operation
         else {
@@ -174,7 +174,7 @@ pub(crate) fn refuse(refusals: &Refusals, operations: &mut [Operation]) {
 }
 
 /// Makes an executor that an agent reports equal to what its framework sends.
-pub(crate) fn remove_grants(executor: &mut v1::ExecutorInfo) {
+pub fn remove_grants(executor: &mut v1::ExecutorInfo) {
     executor.container.iter_mut().for_each(|it| meros_volumes::remove_grants(it));
     for (_, secret) in places::mutable::of_executor(executor) {
         if let Some(name) = secret.reference.as_mut().and_then(|it| it.name.as_mut()) {
@@ -184,18 +184,18 @@ pub(crate) fn remove_grants(executor: &mut v1::ExecutorInfo) {
 }
 
 /// Issues the grants of one link.
-pub(crate) struct LinkGrants {
+pub struct LinkGrants {
     pub(super) secrets: Arc<Secrets>,
     agent: Mutex<Option<AgentId>>,
 }
 
 impl LinkGrants {
-    pub(crate) fn new(secrets: Arc<Secrets>) -> Arc<Self> {
+    pub fn new(secrets: Arc<Secrets>) -> Arc<Self> {
         Arc::new(Self { secrets, agent: Mutex::default() })
     }
 
     /// The core has accepted the link's peer as this agent.
-    pub(crate) fn register(&self, agent: &AgentId) {
+    pub fn register(&self, agent: &AgentId) {
         *lock(&self.agent) = Some(agent.clone());
     }
 
@@ -204,7 +204,7 @@ impl LinkGrants {
     }
 
     /// Appends a grant to each reference of a task that was launched in `role`.
-    pub(crate) fn add(&self, task: &mut v1::TaskInfo, role: &Role) {
+    pub fn add(&self, task: &mut v1::TaskInfo, role: &Role) {
         for (_, secret) in places::mutable::of_task(task) {
             self.append(secret, role);
         }
@@ -219,7 +219,7 @@ impl LinkGrants {
     }
 
     /// Does the same for the credentials of images that are fetched ahead.
-    pub(crate) fn add_for_pulls(&self, container: &mut v1::ContainerInfo, role: &Role) {
+    pub fn add_for_pulls(&self, container: &mut v1::ContainerInfo, role: &Role) {
         let pulls = places::mutable::of_container(container).filter(|it| it.0 == Place::Pull);
         pulls.take(SECRETS_MAX).for_each(|(_, secret)| self.append(secret, role));
     }

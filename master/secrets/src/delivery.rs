@@ -29,7 +29,7 @@ const VALUES_MAX: usize = 8;
 const EXTERNAL_MINUTES_MAX: u64 = 60;
 
 /// Dropping it ends the open requests.
-pub(crate) struct Delivery {
+pub struct Delivery {
     link: Arc<Link>,
     open: HashMap<u64, AbortOnDropHandle<()>>,
     /// At this size, `open` loses the requests that were answered.
@@ -47,7 +47,7 @@ struct Link {
 
 impl Delivery {
     /// Also returns the answers.
-    pub(crate) fn new(
+    pub fn new(
         grants: Arc<LinkGrants>,
         connection: &Connection,
     ) -> (Self, mpsc::Receiver<Box<FromMaster>>) {
@@ -59,7 +59,7 @@ impl Delivery {
     }
 
     /// Doesn't wait. False: the agent asks for more than any valid one does.
-    pub(crate) fn take(&mut self, request: SecretRequest) -> bool {
+    pub fn take(&mut self, request: SecretRequest) -> bool {
         if request.reference.is_empty() {
             self.open.remove(&request.id);
             return true;
