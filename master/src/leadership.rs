@@ -16,6 +16,7 @@ use meros_master_term::log::raft::{LeaderLog, Membership, Node, RaftStatus, Regi
 use meros_master_term::metrics::Counters;
 use meros_master_term::store::StoreHandle;
 use meros_master_term::{Lease, Term, trust};
+use meros_master_volumes as volumes;
 use meros_proto::ids::MasterId;
 use meros_proto::link::agent_link_server::AgentLinkServer;
 use meros_runtime::client::role::RoleClient;
@@ -40,7 +41,6 @@ use crate::networks::{self, Networks};
 use crate::server::{AgentHandler, Handlers};
 use crate::services::{self, Hub};
 use crate::usage::{self, Usage};
-use crate::volumes;
 use crate::whitelist::Whitelist;
 
 /// The largest message of an agent: a registration with tens of thousands of tasks.

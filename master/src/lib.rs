@@ -37,7 +37,6 @@ mod networks;
 mod plugins;
 mod sso;
 mod usage;
-mod volumes;
 
 mod controllers;
 mod object_routes;

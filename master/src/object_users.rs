@@ -28,8 +28,8 @@ async fn find_user(api: &Api, key: Key) -> Result<Option<String>, Status> {
     if [Network::KIND.name, NetworkPool::KIND.name].contains(&&*key.kind) {
         return crate::networks::user_of(&api.networks, key).await;
     }
-    if key.kind == crate::volumes::DEFINED_VOLUME {
-        return Ok(crate::volumes::find_definition(api, &key).await);
+    if key.kind == meros_master_volumes::DEFINED_VOLUME {
+        return Ok(meros_master_volumes::find_definition(api, &key).await);
     }
     // A namespace that is being removed goes anyway: its held name stops what is left.
     let is_closed = || {

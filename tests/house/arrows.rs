@@ -158,6 +158,21 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "meros-master-volumes",
+        &[
+            "meros-master-core",
+            "meros-master-secrets",
+            "meros-master-term",
+            "meros-objects",
+            "meros-namespaces",
+            "meros-proto",
+            "meros-secrets",
+            "meros-runtime",
+            "meros-volume-link",
+            "meros-volumes",
+        ],
+    ),
+    (
         "meros-master",
         &[
             "meros-access",
@@ -168,6 +183,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-master-routing",
             "meros-master-term",
             "meros-master-usage-core",
+            "meros-master-volumes",
             "meros-objects",
             "meros-namespaces",
             "meros-plugin-api",
@@ -180,7 +196,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-services",
             "meros-gateway-link",
             "meros-usage-link",
-            "meros-volume-link",
             "meros-volumes",
             "meros-web",
         ],

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use meros_master_secrets::Secrets;
 use meros_master_term::objects::Objects;
+use meros_master_volumes::csi;
+use meros_master_volumes::lifecycle::order_deletion;
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
@@ -17,8 +19,6 @@ use serde_json::json;
 use super::secret::remove_values;
 use super::user_group::members_of;
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::volumes::csi;
-use crate::volumes::lifecycle::order_deletion;
 
 /// The most namespaces.
 const NAMESPACES_MAX: usize = 10_000;

@@ -6,13 +6,13 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use meros_master_secrets::Secrets;
 use meros_master_term::objects::row_of;
+use meros_master_volumes::csi;
 use meros_objects::kinds::secret::{Config, Secret, Version, Versions};
 use meros_objects::{Key, Kind, Object, Spec};
 use meros_secrets::VALUE_BYTES_MAX;
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::volumes::csi;
 
 /// So many versions are kept without a claim.
 const VERSIONS_KEPT: usize = 10;

@@ -1,17 +1,17 @@
-//! Volumes, and the orders to delete their data. Claims are in [`crate::volumes`].
+//! Volumes, and the orders to delete their data. Claims are in [`meros_master_volumes`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use meros_master_secrets::Secrets;
+use meros_master_volumes::csi;
+use meros_master_volumes::lifecycle::{begin, order_deletion};
 use meros_objects::kinds::volume::{TRASH_SECONDS, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Kind, Object, Spec};
 use meros_proto::ids::AgentId;
 
 use super::{Controller, Later, ObjectError, Transaction};
-use crate::volumes::csi;
-use crate::volumes::lifecycle::{begin, order_deletion};
 
 /// How long a removal waits for the claims of tasks that have ended.
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ impl Controller for Volumes {
     }
 
     fn prepare_put<'a>(&'a self, new: &mut Object) -> Later<'a, Option<super::Completion<'a>>> {
-        let settings = crate::volumes::writers::Settings::take_from(new);
+        let settings = meros_master_volumes::writers::Settings::take_from(new);
         let apply: super::Completion<'a> = Box::new(move |it, new| settings.apply(it, new));
         Box::pin(std::future::ready(Ok(Some(apply))))
     }

@@ -201,7 +201,7 @@ impl ObjectRoutes {
                 self.check(&request.caller, Action::UpdateObject, &other)?;
             }
         }
-        let change = self.objects.change(|it| crate::volumes::order_move(it, key, &order));
+        let change = self.objects.change(|it| meros_master_volumes::order_move(it, key, &order));
         let (mut object, revision) = change.await?;
         if object.version == 0 {
             object.version = revision;

@@ -4,6 +4,8 @@ use http::{Method, StatusCode};
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_master_term::request::{self, Request};
 use meros_master_term::respond::{self, Rejection};
+use meros_master_volumes::lifecycle::{create_volume, order_deletion};
+use meros_master_volumes::{DEFINED_VOLUME, ledger};
 use meros_objects::kinds::volume::{CopyOrder, TRASH_SECONDS};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec};
@@ -14,8 +16,6 @@ use warp::reply::Response;
 
 use super::{ObjectRoutes, check_version};
 use crate::controllers::Controller;
-use crate::volumes::lifecycle::{create_volume, order_deletion};
-use crate::volumes::{DEFINED_VOLUME, ledger};
 
 /// The query of a removal.
 pub(super) struct Removal {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use meros_master_term::Term;
 use meros_master_term::objects::ObjectError::{self, Conflict};
 use meros_master_term::objects::{Objects, Transaction};
+use meros_master_volumes::lifecycle::{create_volume, delete_on};
 use meros_objects::kinds::backup::Backup;
 use meros_objects::kinds::volume::{Home, Status, Volume};
 use meros_objects::{Key, Object, Spec};
@@ -20,7 +21,6 @@ use tracing::info;
 
 use super::agents;
 use super::routes::describe;
-use crate::volumes::lifecycle::{create_volume, delete_on};
 
 /// How long the claims of ended tasks may take to end.
 const RELEASE_WAIT: Duration = Duration::from_secs(10);

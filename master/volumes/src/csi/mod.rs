@@ -2,7 +2,7 @@
 //! that expand and delete volumes ([`orders`]). Users' changes follow the [`rules`].
 
 mod orders;
-pub(crate) mod rules;
+pub mod rules;
 mod updates;
 
 pub(super) use orders::Orders;

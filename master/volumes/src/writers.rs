@@ -34,21 +34,21 @@ pub(super) fn report(
 }
 
 /// The fields of a spec that are stored in the status. Agents and frameworks of release 0.3.0 refuse a spec with them.
-pub(crate) struct Settings {
+pub struct Settings {
     mode: Option<Mode>,
     replaces: Option<String>,
 }
 
 impl Settings {
     /// Takes them out of a volume that is being put.
-    pub(crate) fn take_from(new: &mut Object) -> Self {
+    pub fn take_from(new: &mut Object) -> Self {
         let mut spec: Volume = new.spec().expect("the spec was validated");
         let settings = Self { mode: spec.mode.take(), replaces: spec.replaces.take() };
         new.spec = json!(spec);
         settings
     }
 
-    pub(crate) fn apply(
+    pub fn apply(
         &self,
         transaction: &Transaction<'_>,
         new: &mut Object,

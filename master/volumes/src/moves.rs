@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::duties::move_of;
 use super::ledger;
-use crate::volumes::lifecycle::delete_copy;
+use crate::lifecycle::delete_copy;
 
 /// Volumes that move together, with their next statuses. The first is the one that the caller has named.
 struct Group {
@@ -23,7 +23,7 @@ struct Group {
 }
 
 /// The caller may change the volumes. Returns the one of `key`.
-pub(crate) fn carry_out(
+pub fn carry_out(
     transaction: &mut Transaction<'_>,
     key: &Key,
     order: &MoveOrder,

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{csi, ledger};
 
 /// A volume at its first use, which the caller has yet to put.
-pub(crate) fn create_volume(
+pub fn create_volume(
     transaction: &Transaction<'_>,
     key: Key,
     spec: &Volume,
@@ -24,7 +24,7 @@ pub(crate) fn create_volume(
     transaction.check_room(&new).map(|()| new)
 }
 
-pub(crate) fn begin(
+pub fn begin(
     transaction: &Transaction<'_>,
     new: &mut Object,
     spec: &Volume,
@@ -39,7 +39,7 @@ pub(crate) fn begin(
 }
 
 /// Checks that a volume may go, and puts its data into the trash for so long. The caller removes the object.
-pub(crate) fn order_deletion(
+pub fn order_deletion(
     transaction: &mut Transaction<'_>,
     old: &Object,
     keep_seconds: u32,
@@ -57,7 +57,7 @@ pub(crate) fn order_deletion(
 }
 
 /// Has the target of an unfinished move delete what it has got.
-pub(crate) fn delete_copy(transaction: &mut Transaction<'_>, of: &Object, ended: Option<Move>) {
+pub fn delete_copy(transaction: &mut Transaction<'_>, of: &Object, ended: Option<Move>) {
     if let Some(entry) = of.named_volume().zip(ended).and_then(|(it, ended)| it.remains_of(ended)) {
         ledger::put_entry(transaction, &of.key, entry);
     }
@@ -65,7 +65,7 @@ pub(crate) fn delete_copy(transaction: &mut Transaction<'_>, of: &Object, ended:
 
 /// Has an agent delete the copy `id`: the volume's own, which another one replaces, or one that was to replace it.
 /// The own copy stays in the trash for as long as it is until `after`, counted from when the agent learns of that.
-pub(crate) fn delete_on(
+pub fn delete_on(
     transaction: &mut Transaction<'_>,
     of: &Object,
     (id, agent): (&str, Home),

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::duties::{concerns_creation, deletion, described};
 use super::ledger;
-use crate::volumes::lifecycle::create_volume;
+use crate::lifecycle::create_volume;
 
 pub(super) fn claim(
     transaction: &mut Transaction<'_>,

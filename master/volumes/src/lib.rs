@@ -6,18 +6,20 @@
 //! Agents' [`reports`] and users' orders change a name's [`ledger`], which has the trash. After a loss of the masters, a
 //! [`survey`] holds claims back. A volume that one of the [`definitions`] names isn't removed.
 
+#![allow(missing_docs, reason = "internal crate: names and types document themselves")]
+
 mod claims;
-pub(crate) mod csi;
+pub mod csi;
 mod definitions;
 mod duties;
-pub(crate) mod ledger;
-pub(crate) mod lifecycle;
+pub mod ledger;
+pub mod lifecycle;
 mod moves;
 mod reports;
 mod service;
 mod survey;
-pub(crate) mod writers;
+pub mod writers;
 
-pub(crate) use definitions::{DEFINED_VOLUME, find_definition};
-pub(crate) use moves::carry_out as order_move;
-pub(crate) use service::start;
+pub use definitions::{DEFINED_VOLUME, find_definition};
+pub use moves::carry_out as order_move;
+pub use service::start;

@@ -11,7 +11,7 @@ use meros_secrets::{Reference, Store};
 use serde_json::json;
 
 /// The state of a new volume. Two volumes with one handle would be two writers.
-pub(crate) fn begin(table: &Table, spec: &Volume) -> Result<Option<csi::State>, ObjectError> {
+pub fn begin(table: &Table, spec: &Volume) -> Result<Option<csi::State>, ObjectError> {
     for (option, name) in spec.csi().map(|it| it.secrets).unwrap_or_default() {
         // Without the text, which may be a password by mistake.
         let why = format!("options: {option}: it must be the name of a secret of the cluster");
@@ -31,7 +31,7 @@ pub(crate) fn begin(table: &Table, spec: &Volume) -> Result<Option<csi::State>, 
 }
 
 /// Begins an expansion if the size has grown.
-pub(crate) fn follow_size(old: &Object, new: &mut Object) -> Result<(), ObjectError> {
+pub fn follow_size(old: &Object, new: &mut Object) -> Result<(), ObjectError> {
     let mut status = new.volume_status();
     if let (Some(state), Some(before), Some(after)) = (&mut status.csi, old.spec(), new.spec()) {
         let followed = state.follow_size(&before, &after);
@@ -42,7 +42,7 @@ pub(crate) fn follow_size(old: &Object, new: &mut Object) -> Result<(), ObjectEr
 }
 
 /// Refuses the removal of a secret without which a volume could be neither detached nor deleted.
-pub(crate) fn check_unused(table: &Table, key: &Key) -> Result<(), ObjectError> {
+pub fn check_unused(table: &Table, key: &Key) -> Result<(), ObjectError> {
     let all =
         with_deletions(table, Some(&key.namespace)).take_while(|_| key.kind == Secret::KIND.name);
     for (volume, spec) in all.filter_map(|it| volume_of(it)) {

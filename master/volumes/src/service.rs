@@ -39,7 +39,7 @@ const KEY_BYTES_MIN: usize = 16;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub(crate) struct VolumeService {
+pub struct VolumeService {
     term: Arc<Term>,
     secrets: Arc<Secrets>,
     index: Arc<Mutex<Index>>,
@@ -54,7 +54,7 @@ struct Joined {
 }
 
 /// Keeps the service current until the term ends.
-pub(crate) fn start(term: &Arc<Term>, secrets: Arc<Secrets>) -> VolumesServer<VolumeService> {
+pub fn start(term: &Arc<Term>, secrets: Arc<Secrets>) -> VolumesServer<VolumeService> {
     let (orders, survey) = Default::default();
     let service =
         VolumeService { term: Arc::clone(term), secrets, index: Arc::default(), orders, survey };

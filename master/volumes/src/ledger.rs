@@ -28,7 +28,7 @@ pub(super) fn entry(table: &Table, id: &str) -> Option<(Key, Discarded)> {
 }
 
 /// Applies `decide` to the ledger of the volume `key`.
-pub(crate) fn change<T>(
+pub fn change<T>(
     transaction: &mut Transaction<'_>,
     key: &Key,
     ids: &[&str],
@@ -52,7 +52,7 @@ pub(crate) fn change<T>(
 }
 
 /// Stores an entry of the trash of the volume `key`.
-pub(crate) fn put_entry(transaction: &mut Transaction<'_>, key: &Key, mut entry: Discarded) {
+pub fn put_entry(transaction: &mut Transaction<'_>, key: &Key, mut entry: Discarded) {
     // Release 0.3.0 would take an entry without a time for an order to delete at once.
     if !transaction.table.cluster_version().allows(Gate::VolumeTrash) {
         entry.start_clock(transaction.now);

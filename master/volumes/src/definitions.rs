@@ -14,13 +14,13 @@ use meros_objects::Key;
 use serde_json::Value;
 
 /// The kind of a key by which a master asks the leader for such a definition.
-pub(crate) const DEFINED_VOLUME: &str = "defined-volume";
+pub const DEFINED_VOLUME: &str = "defined-volume";
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Describes the first one, as in `app /shop/db`. A volume of a removed agent has none: it is out of reach anyway.
-pub(crate) async fn find_definition(term: &Term, volume: &Key) -> Option<String> {
+pub async fn find_definition(term: &Term, volume: &Key) -> Option<String> {
     let home = term.objects.read(|it| it.table.volume(&volume.namespace, &volume.name))?.agent;
     if home
         .is_some_and(|home| !term.masters.read_state(|it| is_known(it, &home.id)).unwrap_or(true))
