@@ -10,6 +10,8 @@ use std::thread::JoinHandle;
 use meros_access::Guard;
 use meros_master_core::{Answer, Config as CoreConfig, FaultDomain, Input, Master, TrustOrder};
 use meros_master_secrets::Secrets;
+use meros_master_services as services;
+use meros_master_services::Hub;
 use meros_master_term::connections::Connections;
 use meros_master_term::directory::Directory;
 use meros_master_term::log::raft::{LeaderLog, Membership, Node, RaftStatus, Registry};
@@ -39,7 +41,6 @@ use crate::limits::RateLimit;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::{self, Networks};
 use crate::server::{AgentHandler, Handlers};
-use crate::services::{self, Hub};
 use crate::usage::{self, Usage};
 use crate::whitelist::Whitelist;
 

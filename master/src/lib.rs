@@ -44,13 +44,13 @@ mod object_users;
 mod paths;
 mod standalone_log;
 
-pub mod services;
 pub mod translate;
 
 pub use api::has_endpoint;
 pub use config::{Config, ConfigError};
 pub use flags::{Flags, Tls};
 pub use limits::{Percent, RateLimit};
+pub use meros_master_services as services;
 pub use meros_master_term::log::{LogError, StorageError};
 pub use meros_master_term::store::StoreError;
 pub use meros_runtime::server::Bound;

@@ -11,6 +11,8 @@ use meros_access::{Audience, Guard, GuardError};
 use meros_master_raft::RequestError;
 use meros_master_secrets as secrets;
 use meros_master_secrets::{PeerService, Secrets};
+use meros_master_services as services;
+use meros_master_services::Hub;
 use meros_master_store::Limits;
 use meros_master_term::log::LogError;
 use meros_master_term::log::raft::{
@@ -47,7 +49,6 @@ use crate::config::Config;
 use crate::leadership::{EndReason, Leadership};
 use crate::object_routes::ObjectRoutes;
 use crate::server::{AgentHandler, Handlers, SharedHandlers};
-use crate::services::{self, Hub};
 use crate::sso::{self, SignOn};
 use crate::standby::Standby;
 

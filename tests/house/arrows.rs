@@ -173,11 +173,27 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "meros-master-services",
+        &[
+            "meros-access",
+            "meros-master-core",
+            "meros-master-routing",
+            "meros-master-term",
+            "meros-namespaces",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-runtime",
+            "meros-services",
+            "meros-web",
+        ],
+    ),
+    (
         "meros-master",
         &[
             "meros-access",
             "meros-master-core",
             "meros-master-secrets",
+            "meros-master-services",
             "meros-master-store",
             "meros-master-raft",
             "meros-master-routing",

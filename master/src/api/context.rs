@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meros_master_core::PatternLimits;
 use meros_master_secrets::Secrets;
+use meros_master_services::{Hub, Reports};
 use meros_master_term::Term;
 
 use crate::api::subscriptions::Subscriptions;
@@ -13,7 +14,6 @@ use crate::backup::scheduled::Backups;
 use crate::gateway::Gateways;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
-use crate::services::{Hub, Reports};
 use crate::usage::Usage;
 
 /// The [`Term`], with the features that requests read or change.

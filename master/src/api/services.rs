@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_master_services::EndpointViewer;
 use meros_master_term::low_priority::run_at_low_priority;
 use meros_master_term::request::{Request, is_read};
 use meros_master_term::respond::{self, Rejection, json};
@@ -17,7 +18,6 @@ use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::Api;
-use crate::services::EndpointViewer;
 
 /// The most agents that a list in the answer names.
 const NAMED_MAX: usize = 100;

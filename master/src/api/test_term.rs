@@ -8,6 +8,7 @@ use meros_access::Guard;
 use meros_master_core::registry::{Op, VERSION};
 use meros_master_core::{Effect, Input, PatternLimits, ReplyTo};
 use meros_master_secrets::{Parts, Secrets};
+use meros_master_services::{Hub, Reports};
 use meros_master_store::Limits;
 use meros_master_term::connections::Connections;
 use meros_master_term::directory::Directory;
@@ -34,7 +35,6 @@ use crate::backup::scheduled::Backups;
 use crate::gateway::Gateways;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
-use crate::services::{Hub, Reports};
 use crate::usage::Usage;
 use crate::{Config, Flags};
 

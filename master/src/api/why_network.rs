@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_master_services::EndpointViewer;
 use meros_master_term::low_priority::run_at_low_priority;
 use meros_master_term::request::Request;
 use meros_master_term::respond::Rejection;
@@ -21,7 +22,6 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::api::networks::{Picture, unavailable};
 use crate::api::why_destination::{Destination, Translation};
-use crate::services::EndpointViewer;
 
 /// The most kinds of instances of one side that are judged.
 const CASES_MAX: usize = 8;

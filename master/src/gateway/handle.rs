@@ -7,6 +7,7 @@ use meros_access::Guard;
 use meros_master_routing::view::{View, Viewer};
 use meros_master_routing::{Routing, Snapshot};
 use meros_master_secrets::Secrets;
+use meros_master_services::Hub;
 use meros_master_term::Term;
 use meros_objects::Key;
 use meros_plugin_api::authz::{Action, Object};
@@ -20,7 +21,6 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{acme, certificates, routed_tasks, sources};
-use crate::services::Hub;
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 

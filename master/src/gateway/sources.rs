@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use meros_master_routing::Routing;
+use meros_master_services::Hub;
 use meros_master_term::log::raft::Membership;
 use meros_objects::{Event, Key};
 use tokio::sync::{broadcast, watch};
 use tokio::time::sleep;
 
 use super::handle::{Gateways, RETRY_PAUSE};
-use crate::services::Hub;
 
 pub(super) async fn follow_objects(gateways: Arc<Gateways>) {
     loop {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, Render as _, html};
+use meros_master_services::EndpointViewer;
 use meros_master_term::convert::kept;
 use meros_master_term::directory::MARATHON;
 use meros_proto::services::Endpoint;
@@ -15,7 +16,6 @@ use meros_web::{Link, Page, cells, facts, show};
 
 use super::context::Context;
 use super::ports;
-use crate::services::EndpointViewer;
 
 /// The tasks behind a frontend.
 #[derive(Default)]

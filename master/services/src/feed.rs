@@ -45,7 +45,7 @@ struct Feed {
 }
 
 /// Takes frameworks' reports of readiness to the feed.
-pub(crate) struct Reports {
+pub struct Reports {
     queue: mpsc::Sender<(FrameworkId, Report)>,
     hub: Hub,
 }
@@ -53,13 +53,13 @@ pub(crate) struct Reports {
 type ReportQueue = mpsc::Receiver<(FrameworkId, Report)>;
 
 impl Reports {
-    pub(crate) fn new(hub: Hub) -> (Self, ReportQueue) {
+    pub fn new(hub: Hub) -> (Self, ReportQueue) {
         let (queue, reports) = mpsc::channel(REPORTS_MAX);
         (Self { queue, hub }, reports)
     }
 
     /// Once this returns, the report takes effect no later than the framework's next call.
-    pub(crate) async fn send(&self, framework: FrameworkId, report: Report) {
+    pub async fn send(&self, framework: FrameworkId, report: Report) {
         self.hub.wanted.cancel();
         // Fails only while the leadership ends. The framework then reports to the next leader.
         let _ = self.queue.send((framework, report)).await;
@@ -67,7 +67,7 @@ impl Reports {
 }
 
 /// Fills the hub until the term ends. Returns where frameworks report readiness.
-pub(crate) fn start_feed(term: &Term, hub: Hub) -> Reports {
+pub fn start_feed(term: &Term, hub: Hub) -> Reports {
     let (readiness, reports) = Reports::new(hub.clone());
     let feed = Feed {
         hub,

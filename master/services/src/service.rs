@@ -30,7 +30,7 @@ const REQUEST_BYTES_MAX: usize = 3 << 20;
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const GROUPS_MAX: usize = 64;
 
-pub(crate) struct EndpointService {
+pub struct EndpointService {
     hub: Hub,
     guard: Guard,
     identities: Identities,
@@ -43,11 +43,7 @@ struct Source {
     admitted: Filter,
 }
 
-pub(crate) fn service(
-    hub: Hub,
-    guard: Guard,
-    identities: Identities,
-) -> EndpointsServer<EndpointService> {
+pub fn service(hub: Hub, guard: Guard, identities: Identities) -> EndpointsServer<EndpointService> {
     let service = EndpointService { hub, guard, identities };
     EndpointsServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
 }

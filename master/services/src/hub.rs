@@ -26,7 +26,7 @@ const ORDERS_MAX: usize = 4_096;
 const OWN_QUEUE_MAX: usize = 1_024;
 
 #[derive(Clone)]
-pub(crate) struct Hub {
+pub struct Hub {
     orders: mpsc::Sender<Order>,
     /// Cancelled by the first reader. Until then a leader derives nothing.
     pub(super) wanted: CancellationToken,
@@ -38,7 +38,7 @@ pub(crate) struct Hub {
 
 impl Hub {
     /// The hub serves until the future is dropped, which ends all streams.
-    pub(crate) fn new() -> (Self, impl Future<Output = ()>) {
+    pub fn new() -> (Self, impl Future<Output = ()>) {
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
         let arrivals = Arrivals::default();
         let (wanted, derived, last_id) = Default::default();
@@ -49,7 +49,7 @@ impl Hub {
     }
 
     /// All endpoints; `None` while this master has no current table.
-    pub(crate) async fn list(&self) -> Option<Vec<Arc<Entry>>> {
+    pub async fn list(&self) -> Option<Vec<Arc<Entry>>> {
         self.wanted.cancel();
         let (reply, entries) = oneshot::channel();
         self.send(Order::List(reply)).await;
@@ -57,14 +57,14 @@ impl Hub {
     }
 
     /// The latest heartbeats of all agents; none unless this master leads.
-    pub(crate) async fn reports(&self) -> Vec<Report> {
+    pub async fn reports(&self) -> Vec<Report> {
         let (reply, reports) = oneshot::channel();
         self.send(Order::Reports(reply)).await;
         reports.await.unwrap_or_default()
     }
 
     /// How many agents' first reports are still to come.
-    pub(crate) async fn awaited_reports(&self) -> usize {
+    pub async fn awaited_reports(&self) -> usize {
         let (reply, count) = oneshot::channel();
         self.send(Order::Awaited(reply)).await;
         count.await.unwrap_or_default()
@@ -72,7 +72,7 @@ impl Hub {
 
     /// Waits until the table is a new leader's own. The copy that it had as a standby may lack the latest tasks,
     /// without naming their agents as awaited.
-    pub(crate) fn next_derivation(&self) -> impl Future<Output = ()> + use<> {
+    pub fn next_derivation(&self) -> impl Future<Output = ()> + use<> {
         let (wanted, mut derived) = (self.wanted.clone(), self.derived.subscribe());
         async move {
             wanted.cancel();
@@ -82,7 +82,7 @@ impl Hub {
     }
 
     /// All endpoints, and then their changes, until the receiver falls behind or is dropped.
-    pub(crate) async fn subscribe(&self) -> mpsc::Receiver<Delivery> {
+    pub async fn subscribe(&self) -> mpsc::Receiver<Delivery> {
         let (id, (queue, deliveries)) = (self.next_id(), mpsc::channel(OWN_QUEUE_MAX));
         let filter = Some(Filter { all: true, ..Filter::default() });
         self.send(Order::Subscribe(id, Subscriber { queue, exceeded: CancellationToken::new() }))

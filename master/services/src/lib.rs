@@ -9,6 +9,8 @@
 //!
 //! What is public here has no I/O, and runs in the simulation.
 
+#![allow(missing_docs, reason = "internal crate: names and types document themselves")]
+
 mod heartbeats;
 mod hub;
 mod hub_state;
@@ -21,11 +23,11 @@ mod relay;
 mod service;
 mod viewer;
 
-pub(crate) use feed::{Reports, start_feed};
-pub(crate) use hub::Hub;
-pub(crate) use relay::follow_leader;
-pub(crate) use service::service;
-pub(crate) use viewer::EndpointViewer;
+pub use feed::{Reports, start_feed};
+pub use hub::Hub;
+pub use relay::follow_leader;
+pub use service::service;
+pub use viewer::EndpointViewer;
 
 pub use derive::Deriver;
 pub use heartbeats::{Arrivals, HeartbeatOrder, Leading};

@@ -24,7 +24,7 @@ const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUESTS_MAX: usize = 64;
 
 /// Copies the table of whichever other master leads. Never returns.
-pub(crate) async fn follow_leader(
+pub async fn follow_leader(
     hub: Hub,
     mut status: watch::Receiver<RaftStatus>,
     identities: Identities,

@@ -6,13 +6,13 @@ use meros_proto::caller::Caller;
 use meros_proto::services::Endpoint;
 use meros_proto::services::endpoint::Kind;
 
-pub(crate) struct EndpointViewer {
-    pub(crate) caller: Caller,
-    pub(crate) guard: Guard,
+pub struct EndpointViewer {
+    pub caller: Caller,
+    pub guard: Guard,
 }
 
 impl EndpointViewer {
-    pub(crate) fn sees(&self, endpoint: &Endpoint) -> bool {
+    pub fn sees(&self, endpoint: &Endpoint) -> bool {
         let principal = Some(&*endpoint.framework_principal).filter(|it| !it.is_empty());
         let may = |action, user, role| {
             let object = Object::Framework { id: &endpoint.framework_id, user, principal };
