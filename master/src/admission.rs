@@ -126,7 +126,7 @@ impl Admission {
         if is_grpc(request) {
             return match path {
                 _ if path.starts_with(STATE_STORE) => Some(Realm::MasterScheduler),
-                _ if path.starts_with(crate::usage::WATCHING) => Some(Realm::MasterScheduler),
+                _ if path.starts_with(meros_master_usage::WATCHING) => Some(Realm::MasterScheduler),
                 _ if path.starts_with(ENDPOINTS) => Some(Realm::MasterReadOnly),
                 _ => None,
             };

@@ -18,6 +18,8 @@ use meros_master_term::log::raft::{LeaderLog, Membership, Node, RaftStatus, Regi
 use meros_master_term::metrics::Counters;
 use meros_master_term::store::StoreHandle;
 use meros_master_term::{Lease, Term, trust};
+use meros_master_usage as usage;
+use meros_master_usage::Usage;
 use meros_master_volumes as volumes;
 use meros_proto::ids::MasterId;
 use meros_proto::link::agent_link_server::AgentLinkServer;
@@ -41,7 +43,6 @@ use crate::limits::RateLimit;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::{self, Networks};
 use crate::server::{AgentHandler, Handlers};
-use crate::usage::{self, Usage};
 use crate::whitelist::Whitelist;
 
 /// The largest message of an agent: a registration with tens of thousands of tasks.

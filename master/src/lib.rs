@@ -36,7 +36,6 @@ mod namespaces;
 mod networks;
 mod plugins;
 mod sso;
-mod usage;
 
 mod controllers;
 mod object_routes;

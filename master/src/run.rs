@@ -278,7 +278,7 @@ async fn run_role(
     let (endpoints, hub) = Hub::new();
     let table = services::service(endpoints.clone(), guard.clone(), identities.clone());
     let relay = services::follow_leader(endpoints.clone(), node.status(), identities.clone());
-    let copies = crate::usage::follow_leader(work_dir.path(), &node);
+    let copies = meros_master_usage::follow_leader(work_dir.path(), &node);
     let serving_endpoints =
         AbortOnDropHandle::new(tokio::spawn(async { tokio::join!(hub, relay, copies) }));
     let admission = Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints);

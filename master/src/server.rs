@@ -16,6 +16,7 @@ use meros_master_term::log::raft::{
     LeaderAddress, MasterAddress, Node, Registry, redirect_to_leader,
 };
 use meros_master_term::trust::Revocations;
+use meros_master_usage::SAMPLING;
 use meros_proto::versions::{LOST_HEADER, MASTERS_HEADER};
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Connection, Listener};
@@ -35,7 +36,6 @@ use crate::admission::Admission;
 use crate::front::session;
 use crate::paths::{ENDPOINTS, STATE_STORE, canonical, is_grpc};
 use crate::sso::{self, SignOn};
-use crate::usage::SAMPLING;
 use crate::{object_routes, plugins, succession};
 
 /// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,

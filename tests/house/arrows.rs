@@ -188,6 +188,22 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "meros-master-usage",
+        &[
+            "meros-access",
+            "meros-master-core",
+            "meros-master-term",
+            "meros-master-usage-core",
+            "meros-objects",
+            "meros-namespaces",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-runtime",
+            "meros-services",
+            "meros-usage-link",
+        ],
+    ),
+    (
         "meros-master",
         &[
             "meros-access",
@@ -198,6 +214,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-master-raft",
             "meros-master-routing",
             "meros-master-term",
+            "meros-master-usage",
             "meros-master-usage-core",
             "meros-master-volumes",
             "meros-objects",
@@ -211,7 +228,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-runtime",
             "meros-services",
             "meros-gateway-link",
-            "meros-usage-link",
             "meros-volumes",
             "meros-web",
         ],

@@ -7,6 +7,7 @@ use meros_master_core::PatternLimits;
 use meros_master_secrets::Secrets;
 use meros_master_services::{Hub, Reports};
 use meros_master_term::Term;
+use meros_master_usage::Usage;
 
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::Views;
@@ -14,7 +15,6 @@ use crate::backup::scheduled::Backups;
 use crate::gateway::Gateways;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
-use crate::usage::Usage;
 
 /// The [`Term`], with the features that requests read or change.
 pub(crate) struct Api {

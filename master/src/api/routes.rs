@@ -8,6 +8,7 @@ use meros_access::not_authorized;
 use meros_master_term::metrics::{Counter, METRICS};
 use meros_master_term::request::{self, Request, is_read};
 use meros_master_term::respond::{self, Rejection, json, script};
+use meros_master_usage::routes as usage;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_runtime::http::{accepts_gzip, percent_decoded};
@@ -24,7 +25,6 @@ use crate::api::{
 use crate::backup::scheduled;
 use crate::front::{self, Target};
 use crate::paths::{MESOS_ENDPOINTS, SCHEDULER, canonical};
-use crate::usage::routes as usage;
 
 pub(crate) fn filter(api: Arc<Api>) -> BoxedFilter<(Response,)> {
     request::any().then(move |request| answer(Arc::clone(&api), request)).boxed()

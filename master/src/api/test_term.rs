@@ -17,6 +17,7 @@ use meros_master_term::metrics::Counters;
 use meros_master_term::objects::Objects;
 use meros_master_term::store::{self, ReservedRows};
 use meros_master_term::{Lease, Term};
+use meros_master_usage::Usage;
 use meros_plugin_host::Host;
 use meros_proto::ids::MasterId;
 use meros_proto::machine::{Core, Outputs};
@@ -35,7 +36,6 @@ use crate::backup::scheduled::Backups;
 use crate::gateway::Gateways;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
-use crate::usage::Usage;
 use crate::{Config, Flags};
 
 /// A core that blocks until the sender is dropped.

@@ -10,6 +10,7 @@ use meros_gateway_link::{Report, State, Update};
 use meros_master_routing::GatewayId;
 use meros_master_term::Term;
 use meros_master_term::callers::{admits_agent, is_private};
+use meros_master_usage::Usage;
 use meros_runtime::server::Connection;
 use meros_runtime::tls::Party;
 use prost::Message as _;
@@ -19,7 +20,6 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
 use super::Gateways;
-use crate::usage::Usage;
 
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// A gateway reports every second, and is dropped after this time without a report.

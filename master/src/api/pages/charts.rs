@@ -3,13 +3,13 @@
 use maud::{Markup, html};
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
+use meros_master_usage::Selection;
 use meros_master_usage_core::{Deployment, Metric};
 use meros_web::chart::{self, Chart, Line, Style, Timeline, Unit};
 use warp::reply::Response;
 
 use super::context::Context;
 use crate::api::Api;
-use crate::usage::Selection;
 
 /// For an agent or the cluster.
 pub(super) fn place(cx: &Context, query: &[(&str, &str)]) -> Markup {

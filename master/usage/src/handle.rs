@@ -26,8 +26,8 @@ const SAMPLE_GRACE: Duration = Duration::from_secs(6);
 
 pub(super) type Reports = HashMap<AgentId, (Instant, Arc<AgentReport>)>;
 
-pub(crate) struct Usage {
-    pub(crate) interval: Duration,
+pub struct Usage {
+    pub interval: Duration,
     pub(super) began: Instant,
     pub(super) salt: u64,
     pub(super) reports: Mutex<Reports>,
@@ -53,7 +53,7 @@ pub(super) struct Service {
 }
 
 impl Usage {
-    pub(crate) fn new(interval: Duration, enforces_at_first: bool, work_dir: &Path) -> Arc<Self> {
+    pub fn new(interval: Duration, enforces_at_first: bool, work_dir: &Path) -> Arc<Self> {
         Arc::new(Self {
             interval,
             began: Instant::now(),
@@ -71,7 +71,7 @@ impl Usage {
     }
 
     /// Takes each report of a gateway's stream, also an empty one.
-    pub(crate) fn report_traffic(&self, gateway: u64, traffic: Vec<Traffic>) {
+    pub fn report_traffic(&self, gateway: u64, traffic: Vec<Traffic>) {
         let parse = |it: Traffic| {
             let latencies = Latencies::new(&it.latencies);
             Some(meros_master_usage_core::Traffic {
@@ -92,12 +92,12 @@ impl Usage {
     }
 
     /// Notes the end of a gateway's stream.
-    pub(crate) fn end_gateway(&self, gateway: u64) {
+    pub fn end_gateway(&self, gateway: u64) {
         lock(&self.gateways).end(gateway);
     }
 
     /// Who exceeds a limit or exhausts a host, as far as the caller may know.
-    pub(crate) fn problems(&self, guard: &Guard, caller: &Caller) -> Vec<Problem> {
+    pub fn problems(&self, guard: &Guard, caller: &Caller) -> Vec<Problem> {
         self.last_quotas().problems(&Rights::new(guard, caller))
     }
 
@@ -137,7 +137,7 @@ impl Usage {
 }
 
 /// Starts the rounds, and adds the services of `meros.usage.v1`.
-pub(crate) fn start(term: &Arc<Term>, usage: &Arc<Usage>, routes: Routes) -> Routes {
+pub fn start(term: &Arc<Term>, usage: &Arc<Usage>, routes: Routes) -> Routes {
     term.spawn(super::rounds::run(Arc::clone(term), Arc::clone(usage)));
     let service = Service { term: Arc::clone(term), usage: Arc::clone(usage) };
     routes

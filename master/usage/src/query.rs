@@ -20,12 +20,12 @@ use super::rights::Rights;
 /// Each reader takes a thread, and may have to wait for a survey.
 pub(super) static READING: Semaphore = Semaphore::const_new(2);
 
-pub(crate) struct Selection {
-    pub(crate) range: Range,
+pub struct Selection {
+    pub range: Range,
     /// Seconds since 1970.
-    pub(crate) now: u64,
+    pub now: u64,
     /// Those that the caller may see.
-    pub(crate) deployments: Vec<Deployment>,
+    pub deployments: Vec<Deployment>,
     series: Series,
 }
 
@@ -37,7 +37,7 @@ enum Subject {
 
 impl Selection {
     /// An app that the caller may not see has no values, like one that doesn't exist.
-    pub(crate) async fn read(
+    pub async fn read(
         term: &Term,
         usage: &Arc<Usage>,
         request: &Request,
@@ -62,11 +62,11 @@ impl Selection {
     }
 
     /// Whether the caller may see the history of agents and of the cluster, which includes all tasks.
-    pub(crate) fn permits_totals(term: &Term, request: &Request) -> bool {
+    pub fn permits_totals(term: &Term, request: &Request) -> bool {
         term.guard.permits(&request.caller, METRICS.0, METRICS.1)
     }
 
-    pub(crate) fn values(&self, metric: Metric) -> Vec<Option<f32>> {
+    pub fn values(&self, metric: Metric) -> Vec<Option<f32>> {
         self.series.read(metric, self.range, self.now)
     }
 

@@ -70,10 +70,10 @@ pub(super) struct VolumeUse {
 
 /// Something that needs attention.
 #[derive(Debug, Clone, Default, Serialize)]
-pub(crate) struct Problem {
-    pub(crate) name: String,
-    pub(crate) state: &'static str,
-    pub(crate) detail: String,
+pub struct Problem {
+    pub name: String,
+    pub state: &'static str,
+    pub detail: String,
     namespace: String,
     /// The agent whose other tasks it endangers.
     agent_id: Option<String>,

@@ -50,7 +50,7 @@ pub(super) fn load(file: &Path) -> History {
 
 impl Usage {
     /// Writes the history, and returns its size.
-    pub(crate) async fn save(self: &Arc<Self>) -> usize {
+    pub async fn save(self: &Arc<Self>) -> usize {
         let usage = Arc::clone(self);
         let saving = spawn_blocking(move || {
             let bytes = lock(&usage.history).as_ref()?.encode();
@@ -115,10 +115,7 @@ fn chunks(bytes: Vec<u8>) -> impl Iterator<Item = HistoryChunk> {
 }
 
 /// Keeps a copy of the file of whichever other master leads. Never returns.
-pub(crate) fn follow_leader(
-    work_dir: &Path,
-    node: &Node<Registry>,
-) -> impl Future<Output = ()> + use<> {
+pub fn follow_leader(work_dir: &Path, node: &Node<Registry>) -> impl Future<Output = ()> + use<> {
     let (file, mut status, identities) = (work_dir.join(FILE), node.status(), node.identities());
     async move {
         loop {

@@ -6,6 +6,8 @@
 //! on all masters, and to frameworks that [`watch`]. Users read it by [`query`]. The same rounds
 //! compare use with [`quotas`].
 
+#![allow(missing_docs, reason = "internal crate: names and types document themselves")]
+
 mod handle;
 
 mod events;
@@ -16,15 +18,15 @@ mod survey;
 
 mod query;
 mod rights;
-pub(crate) mod routes;
+pub mod routes;
 mod stored;
 mod watch;
 
-pub(crate) use handle::{Usage, start};
-pub(crate) use query::Selection;
-pub(crate) use stored::follow_leader;
+pub use handle::{Usage, start};
+pub use query::Selection;
+pub use stored::follow_leader;
 
 /// The gRPC service for agents.
-pub(crate) const SAMPLING: &str = "/meros.usage.v1.Sampling/";
+pub const SAMPLING: &str = "/meros.usage.v1.Sampling/";
 /// The gRPC service for frameworks.
-pub(crate) const WATCHING: &str = "/meros.usage.v1.Usage/";
+pub const WATCHING: &str = "/meros.usage.v1.Usage/";

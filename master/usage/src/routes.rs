@@ -18,7 +18,7 @@ use super::handle::Usage;
 use super::query::{READING, Selection, busy};
 use super::rights::Rights;
 
-pub(crate) const PATHS: [&str; 3] = [HISTORY, "/usage/tasks", QUOTAS];
+pub const PATHS: [&str; 3] = [HISTORY, "/usage/tasks", QUOTAS];
 const QUOTAS: &str = "/usage/quotas";
 const HISTORY: &str = "/usage/history";
 
@@ -67,12 +67,7 @@ struct TaskView<'a> {
     disk: f32,
 }
 
-pub(crate) async fn answer(
-    term: Arc<Term>,
-    usage: Arc<Usage>,
-    path: &str,
-    request: Request,
-) -> Response {
+pub async fn answer(term: Arc<Term>, usage: Arc<Usage>, path: &str, request: Request) -> Response {
     let answer = match path {
         _ if !is_read(&request.method) => Err(Rejection::method("GET", &request.method)),
         HISTORY => {
