@@ -9,6 +9,8 @@ use std::thread::JoinHandle;
 
 use meros_access::Guard;
 use meros_master_core::{Answer, Config as CoreConfig, FaultDomain, Input, Master, TrustOrder};
+use meros_master_gateway as gateway;
+use meros_master_gateway::Gateways;
 use meros_master_secrets::Secrets;
 use meros_master_services as services;
 use meros_master_services::Hub;
@@ -38,7 +40,6 @@ use crate::api::views::{ViewSource, Views};
 use crate::api::{self, Api};
 use crate::backup::scheduled::Backups;
 use crate::config::Config;
-use crate::gateway::{self, Gateways};
 use crate::limits::RateLimit;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::{self, Networks};

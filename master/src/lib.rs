@@ -31,7 +31,6 @@ mod agents;
 mod api;
 mod api_tokens;
 mod front;
-mod gateway;
 mod namespaces;
 mod networks;
 mod plugins;

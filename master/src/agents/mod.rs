@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use meros_master_core::registry::Trust;
 use meros_master_core::{AgentMessage, AgentRegister, Input, LinkRef};
+use meros_master_gateway::RoutedTasksFeed;
 use meros_master_secrets::{Delivery, LinkGrants};
 use meros_master_term::connections::OutgoingQueue;
 use meros_master_term::log::raft::Membership;
@@ -35,7 +36,6 @@ use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::agents::incoming::{AgentInput, InvalidMessage};
 use crate::api::Api;
-use crate::gateway::RoutedTasksFeed;
 
 /// Timeout for the agent's Hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(30);

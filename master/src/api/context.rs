@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use meros_master_core::PatternLimits;
+use meros_master_gateway::Gateways;
 use meros_master_secrets::Secrets;
 use meros_master_services::{Hub, Reports};
 use meros_master_term::Term;
@@ -12,7 +13,6 @@ use meros_master_usage::Usage;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::Views;
 use crate::backup::scheduled::Backups;
-use crate::gateway::Gateways;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
 

@@ -10,6 +10,7 @@ use std::thread::{self, JoinHandle};
 
 use meros_access::Guard;
 use meros_master_core::{Answer, Input, Snapshot};
+use meros_master_gateway::Gateways;
 use meros_master_term::Term;
 use meros_master_term::connections::Connections;
 use meros_master_term::identity::Identity;
@@ -23,7 +24,6 @@ use meros_runtime::runner::RunnerMetrics;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::api::legacy::{self, View};
-use crate::gateway::Gateways;
 
 /// Requests that may wait while a batch is rendered.
 const QUEUE_MAX: usize = 1_024;

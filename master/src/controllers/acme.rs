@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_master_gateway::acme::{register, remove_value, store_value};
 use meros_master_secrets::Secrets;
 use meros_objects::kinds::acme::{AcmeAccount, AcmeCertificate};
 use meros_objects::{Kind, Object, Spec};
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::gateway::acme::{register, remove_value, store_value};
 
 /// Shorter than clients wait for an answer.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(20);

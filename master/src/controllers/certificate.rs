@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use meros_master_gateway::certificates::read_supplied;
 use meros_master_routing::Loaded;
 use meros_master_secrets::Secrets;
 use meros_objects::kinds::certificate::Certificate;
 use meros_objects::{Kind, Object, Spec};
 
 use super::{Completion, Controller, Later, ObjectError};
-use crate::gateway::certificates::read_supplied;
 
 pub(super) struct Certificates(pub(super) Arc<Secrets>);
 

@@ -8,5 +8,5 @@ mod client;
 mod order;
 mod schedule;
 
-pub(crate) use account::{register, remove_value, store_value};
+pub use account::{register, remove_value, store_value};
 pub(super) use schedule::keep_certificates;

@@ -4,14 +4,16 @@
 //! decrypted. Gateways follow it through the [`service`]. [`acme`] orders the certificates that nobody supplies.
 //! [`routed_tasks`] tells agents whose signals have to wait for open requests.
 
+#![allow(missing_docs, reason = "internal crate: names and types document themselves")]
+
 mod handle;
 mod routed_tasks;
 mod service;
 mod sources;
 
-pub(crate) mod acme;
-pub(crate) mod certificates;
+pub mod acme;
+pub mod certificates;
 
-pub(crate) use handle::Gateways;
-pub(crate) use routed_tasks::RoutedTasksFeed;
-pub(crate) use service::service;
+pub use handle::Gateways;
+pub use routed_tasks::RoutedTasksFeed;
+pub use service::service;

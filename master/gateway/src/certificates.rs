@@ -87,7 +87,7 @@ async fn read(secrets: &Secrets, key: &Key) -> Result<Option<Loaded>, ObjectErro
 
 /// Goes back through the versions of the secrets until they have a valid certificate. So a wrong update, or the
 /// first of two, takes nothing away, also from a new leader.
-pub(crate) async fn read_supplied(
+pub async fn read_supplied(
     secrets: &Secrets,
     namespace: &str,
     spec: &Certificate,

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::account;
 use super::client::Client;
-use crate::gateway::handle::{Gateways, now};
+use crate::handle::{Gateways, now};
 
 /// Longer than it takes to drop a silent gateway.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);

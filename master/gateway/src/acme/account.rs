@@ -11,10 +11,7 @@ use meros_objects::kinds::acme::{AcmeAccount, VALUE_ID};
 use super::client::{Client, is_problem};
 
 /// Returns the account's URL and credentials. It keeps the present account if that is still valid for `spec`.
-pub(crate) async fn register(
-    secrets: &Secrets,
-    spec: &AcmeAccount,
-) -> Result<(String, Vec<u8>), String> {
+pub async fn register(secrets: &Secrets, spec: &AcmeAccount) -> Result<(String, Vec<u8>), String> {
     let client = Client::new(spec).await?;
     let contacts = Vec::from_iter(spec.emails.iter().map(|it| format!("mailto:{it}")));
     let contact = &Vec::from_iter(contacts.iter().map(String::as_str));
@@ -58,7 +55,7 @@ pub(super) async fn open(client: &Client, credentials: &[u8]) -> Result<Account,
 }
 
 /// Replaces the encrypted value of an account or certificate.
-pub(crate) fn store_value(
+pub fn store_value(
     secrets: &Secrets,
     transaction: &mut Transaction<'_>,
     object: &mut Object,
@@ -73,7 +70,7 @@ pub(crate) fn store_value(
     Ok(())
 }
 
-pub(crate) fn remove_value(transaction: &mut Transaction<'_>, object: &Object) {
+pub fn remove_value(transaction: &mut Transaction<'_>, object: &Object) {
     if let Some(id) = object.status[VALUE_ID].as_str().filter(|it| !it.is_empty()) {
         transaction.remove_row(row_of(&object.key, id));
     }

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::{order, remove_value, store_value};
-use crate::gateway::handle::{Gateways, now};
+use crate::handle::{Gateways, now};
 
 /// Gateways find a new leader in this time. One that is missing couldn't answer a challenge.
 const START_PAUSE: Duration = Duration::from_secs(3);

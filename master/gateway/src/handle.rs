@@ -24,7 +24,7 @@ use super::{acme, certificates, routed_tasks, sources};
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-pub(crate) struct Gateways {
+pub struct Gateways {
     pub(super) secrets: Arc<Secrets>,
     routing: Mutex<Routing>,
     /// There may be something to send.
@@ -38,13 +38,13 @@ pub(crate) struct Gateways {
 }
 
 impl Gateways {
-    pub(crate) fn new(secrets: Arc<Secrets>, pages: Changes) -> Arc<Self> {
+    pub fn new(secrets: Arc<Secrets>, pages: Changes) -> Arc<Self> {
         let (routing, changed, reported, replan, agents) = Default::default();
         Arc::new(Self { secrets, routing, changed, reported, replan, agents, pages })
     }
 
     /// Keeps it current while this master leads. Call it before the endpoint table's feed starts.
-    pub(crate) fn start(self: Arc<Self>, term: &Term, hub: Hub) {
+    pub fn start(self: Arc<Self>, term: &Term, hub: Hub) {
         let membership = term.masters.membership();
         let derived = hub.next_derivation();
         term.spawn(async move {
@@ -65,12 +65,12 @@ impl Gateways {
         });
     }
 
-    pub(crate) fn snapshot(&self) -> Snapshot {
+    pub fn snapshot(&self) -> Snapshot {
         self.settled().snapshot(now())
     }
 
     /// What `caller` may see; `None` until a new leader has read everything. It takes time in proportion to the routes.
-    pub(crate) fn view(&self, guard: &Guard, caller: &Caller, app: Option<&str>) -> Option<View> {
+    pub fn view(&self, guard: &Guard, caller: &Caller, app: Option<&str>) -> Option<View> {
         let sees = |Key { kind, namespace, name }: &Key| {
             let namespace = Some(namespace.as_str()).filter(|it| !it.is_empty());
             guard.permits(caller, Action::ViewObject, Object::Stored { kind, namespace, name })
@@ -80,7 +80,7 @@ impl Gateways {
         is_complete.then(|| self.snapshot().view(&viewer))
     }
 
-    pub(crate) async fn until(&self, holds: fn(&Routing) -> bool) {
+    pub async fn until(&self, holds: fn(&Routing) -> bool) {
         let mut changed = self.changed.subscribe();
         while !holds(&self.routing()) {
             changed.changed().await.expect("the sender is in self");

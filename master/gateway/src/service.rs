@@ -35,7 +35,7 @@ const LOOPBACK_REQUIRED: &str = "gateways get private keys, so they need a clust
     --init), or must connect to 127.0.0.1 with the right to register agents";
 
 #[derive(Clone)]
-pub(crate) struct GatewayService {
+pub struct GatewayService {
     term: Arc<Term>,
     gateways: Arc<Gateways>,
     usage: Arc<Usage>,
@@ -47,7 +47,7 @@ struct Link {
     id: GatewayId,
 }
 
-pub(crate) fn service(
+pub fn service(
     term: Arc<Term>,
     gateways: Arc<Gateways>,
     usage: Arc<Usage>,

@@ -22,7 +22,7 @@ use super::Gateways;
 pub(super) type Recipients = HashMap<String, watch::Sender<Option<RoutedTasks>>>;
 
 /// The lists for one agent's link.
-pub(crate) struct RoutedTasksFeed {
+pub struct RoutedTasksFeed {
     gateways: Arc<Gateways>,
     latest: watch::Sender<Option<RoutedTasks>>,
     is_enabled: AtomicBool,
@@ -30,23 +30,23 @@ pub(crate) struct RoutedTasksFeed {
 }
 
 impl RoutedTasksFeed {
-    pub(crate) fn new(gateways: Arc<Gateways>) -> Arc<Self> {
+    pub fn new(gateways: Arc<Gateways>) -> Arc<Self> {
         let (latest, is_enabled, agent) = Default::default();
         Arc::new(Self { gateways, latest, is_enabled, agent })
     }
 
-    pub(crate) fn messages(&self) -> impl Stream<Item = FromMaster> + Send + use<> {
+    pub fn messages(&self) -> impl Stream<Item = FromMaster> + Send + use<> {
         let lists = WatchStream::new(self.latest.subscribe()).filter_map(ready);
         lists.map(|list| FromMaster { message: Some(from_master::Message::RoutedTasks(list)) })
     }
 
     /// The agent knows the message. One of 0.3.0 would end its stream.
-    pub(crate) fn enable(&self) {
+    pub fn enable(&self) {
         self.is_enabled.store(true, SeqCst);
     }
 
     /// The core has registered the agent under this id.
-    pub(crate) fn register(&self, agent: &AgentId) {
+    pub fn register(&self, agent: &AgentId) {
         if self.is_enabled.load(SeqCst) {
             let agent = self.agent.get_or_init(|| agent.to_string());
             lock(&self.gateways.agents).insert(agent.clone(), self.latest.clone());
