@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use meros_access::Guard;
+use meros_master_backup::scheduled::Backups;
 use meros_master_core::{Answer, Config as CoreConfig, FaultDomain, Input, Master, TrustOrder};
 use meros_master_gateway as gateway;
 use meros_master_gateway::Gateways;
@@ -38,7 +39,6 @@ use crate::agents::AgentLinkService;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::{ViewSource, Views};
 use crate::api::{self, Api};
-use crate::backup::scheduled::Backups;
 use crate::config::Config;
 use crate::limits::RateLimit;
 use crate::namespaces::NamespaceFeed;

@@ -14,7 +14,6 @@
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
-pub mod backup;
 mod config;
 mod flags;
 mod leadership;
@@ -48,6 +47,7 @@ pub use api::has_endpoint;
 pub use config::{Config, ConfigError};
 pub use flags::{Flags, Tls};
 pub use limits::{Percent, RateLimit};
+pub use meros_master_backup as backup;
 pub use meros_master_services as services;
 pub use meros_master_term::log::{LogError, StorageError};
 pub use meros_master_term::store::StoreError;

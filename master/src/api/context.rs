@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use meros_master_backup::scheduled::Backups;
 use meros_master_core::PatternLimits;
 use meros_master_gateway::Gateways;
 use meros_master_secrets::Secrets;
@@ -12,7 +13,6 @@ use meros_master_usage::Usage;
 
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::Views;
-use crate::backup::scheduled::Backups;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
 

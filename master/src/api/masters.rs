@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::{HeaderValue, Method, StatusCode};
 use meros_access::not_authorized;
+use meros_master_backup as backup;
 use meros_master_core::registry::ops::RecoveryKeySet;
 use meros_master_core::registry::{Rejected, Trust};
 use meros_master_core::{Answer, Input, TrustOrder};
@@ -24,7 +25,6 @@ use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler, upgrade};
-use crate::backup;
 
 /// The longest lifetime of an expiring join token.
 const TOKEN_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);

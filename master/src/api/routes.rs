@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use http::header::{HeaderValue, LOCATION};
 use meros_access::not_authorized;
+use meros_master_backup::scheduled;
 use meros_master_term::metrics::{Counter, METRICS};
 use meros_master_term::request::{self, Request, is_read};
 use meros_master_term::respond::{self, Rejection, json, script};
@@ -22,7 +23,6 @@ use crate::api::{
     Api, agent_lifecycle, drains, files, logging, maintenance, masters, networks, operator, pages,
     priority_classes, quota, resource_operations, scheduler, services, teardown, weights, why,
 };
-use crate::backup::scheduled;
 use crate::front::{self, Target};
 use crate::paths::{MESOS_ENDPOINTS, SCHEDULER, canonical};
 

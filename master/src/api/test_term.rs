@@ -5,6 +5,7 @@ use std::sync::{Arc, mpsc};
 
 use http::StatusCode;
 use meros_access::Guard;
+use meros_master_backup::scheduled::Backups;
 use meros_master_core::registry::{Op, VERSION};
 use meros_master_core::{Effect, Input, PatternLimits, ReplyTo};
 use meros_master_gateway::Gateways;
@@ -33,7 +34,6 @@ use tokio_util::task::TaskTracker;
 use crate::api::Api;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::{ViewSource, Views};
-use crate::backup::scheduled::Backups;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::Networks;
 use crate::{Config, Flags};

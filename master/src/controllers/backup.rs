@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use meros_master_backup::scheduled::{
+    CREDENTIALS_ID, destination_of, plan_next_run, plan_next_verification,
+};
 use meros_master_secrets::Secrets;
 use meros_master_term::objects::row_of;
 use meros_objects::kinds::backup::{Backup, Verification};
@@ -12,9 +15,6 @@ use meros_proto::cluster_version::{ClusterVersion, Gate};
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::backup::scheduled::{
-    CREDENTIALS_ID, destination_of, plan_next_run, plan_next_verification,
-};
 
 /// The most backups of a namespace other than `default`: their statuses grow without a check of its space.
 const BACKUPS_MAX: usize = 100;

@@ -72,7 +72,7 @@ pub(crate) fn numbers(snapshot: &Snapshot, source: &ViewSource) -> Numbers {
     resources(snapshot, &mut put);
     roles(snapshot, &mut put);
     unmet_demand(snapshot, &mut put);
-    crate::backup::scheduled::put_metrics(&source.objects, snapshot.taken, &mut put);
+    meros_master_backup::scheduled::put_metrics(&source.objects, snapshot.taken, &mut put);
     source.gateways.snapshot().put_metrics(&mut put);
     numbers
 }

@@ -24,9 +24,9 @@ use super::{Backups, agents, repository};
 const RUN: &str = "/backups/run";
 const VERIFY: &str = "/backups/verify";
 const SNAPSHOTS: &str = "/backups/snapshots";
-pub(crate) const PATHS: [&str; 4] = [RUN, VERIFY, SNAPSHOTS, "/backups/restore"];
+pub const PATHS: [&str; 4] = [RUN, VERIFY, SNAPSHOTS, "/backups/restore"];
 
-pub(crate) async fn answer(backups: &Backups, path: &str, request: Request) -> Response {
+pub async fn answer(backups: &Backups, path: &str, request: Request) -> Response {
     let answer = tokio::select! {
         answer = Box::pin(carry_out(backups, path, request)) => answer,
         () = backups.term.ended() => {

@@ -5,7 +5,7 @@ use meros_proto::time::Timestamp;
 
 use super::repository::folder_of;
 
-pub(crate) fn put_metrics(objects: &Objects, now: Timestamp, put: &mut impl FnMut(&str, f64)) {
+pub fn put_metrics(objects: &Objects, now: Timestamp, put: &mut impl FnMut(&str, f64)) {
     for backup in objects.read(|it| Vec::from_iter(it.table.backups().cloned())) {
         let status = backup.backup_status();
         let since = Timestamp::parse(status.last_success.as_ref().unwrap_or(&backup.created));

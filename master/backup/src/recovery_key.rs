@@ -83,12 +83,12 @@ impl fmt::Debug for RecoveryKey {
 
 impl Recipient {
     /// `None` also for the few keys with which anybody could decrypt.
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let key = PublicKey::from(<[u8; KEY_BYTES]>::try_from(bytes).ok()?);
         RecoveryKey::generate().0.diffie_hellman(&key).was_contributory().then_some(Self(key))
     }
 
-    pub(crate) fn as_bytes(&self) -> &[u8] {
+    pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
 

@@ -8,7 +8,7 @@ use meros_master_term::Term;
 use super::repository::Turns;
 use super::schedule::start_runs;
 
-pub(crate) struct Backups {
+pub struct Backups {
     pub(super) term: Arc<Term>,
     pub(super) secrets: Arc<Secrets>,
     /// For users' restores and lists of snapshots.
@@ -17,7 +17,7 @@ pub(crate) struct Backups {
 
 impl Backups {
     /// Runs each backup when it is due, until the term ends.
-    pub(crate) fn start(term: &Arc<Term>, secrets: Arc<Secrets>) -> Arc<Self> {
+    pub fn start(term: &Arc<Term>, secrets: Arc<Secrets>) -> Arc<Self> {
         let backups = Arc::new(Self { term: Arc::clone(term), secrets, turns: Turns::default() });
         term.spawn(start_runs(Arc::clone(&backups)));
         backups

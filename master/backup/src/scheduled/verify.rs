@@ -93,7 +93,7 @@ async fn verify_cluster(term: &Term, name: &str, repository: Repository) -> Resu
         private::make_folder(&scratch).map_err(failed)?;
         restic.restore(&latest.snapshot, &scratch).await?;
         let file = tokio::fs::read(scratch.join(repository::CLUSTER_FILE)).await.map_err(failed)?;
-        let checking = tokio::task::spawn_blocking(move || crate::backup::check(&file).map(drop));
+        let checking = tokio::task::spawn_blocking(move || crate::check(&file).map(drop));
         let checked = checking.await.map_err(|panic| panic.to_string())?;
         checked.map_err(|why| format!("snapshot {}: {why}", latest.snapshot))?;
         Ok(latest)

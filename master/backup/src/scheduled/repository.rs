@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::Backups;
 
 /// The field of a destination's status that names the row of its credentials.
-pub(crate) const CREDENTIALS_ID: &str = "credentialsId";
+pub const CREDENTIALS_ID: &str = "credentialsId";
 /// The only file in the snapshots of the cluster.
 pub(super) const CLUSTER_FILE: &str = "cluster.backup";
 /// So many runs of a namespace go on at once, and as many of its restores and listings.
@@ -35,7 +35,7 @@ impl Turns {
 }
 
 /// The destination of the backup `key`, if that may use it.
-pub(crate) fn destination_of(
+pub fn destination_of(
     table: &Table,
     Key { namespace, .. }: &Key,
     Backup { destination: name, .. }: &Backup,

@@ -9,9 +9,11 @@
 //! format 3: the same parts, encrypted, after a first one whose own parts are the master's keys
 //! ```
 
+#![allow(missing_docs, reason = "internal crate: names and types document themselves")]
+
 mod keys;
 mod recovery_key;
-pub(crate) mod scheduled;
+pub mod scheduled;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -109,7 +111,7 @@ impl Contents<'_> {
 ///
 /// # Errors
 /// The master's log has stopped, or another master leads the store.
-pub(crate) async fn of(
+pub async fn of(
     node: &Node<Registry>,
     store: Option<&StoreHandle>,
     work_dir: &Path,

@@ -61,11 +61,7 @@ impl Progress<'_> {
 
 /// # Errors
 /// The field of the spec and what is wrong with it.
-pub(crate) fn plan_next_run(
-    spec: &Backup,
-    status: &mut Status,
-    now: Timestamp,
-) -> Result<(), String> {
+pub fn plan_next_run(spec: &Backup, status: &mut Status, now: Timestamp) -> Result<(), String> {
     let after = |time| time_after(("cron", &spec.cron), &spec.time_zone, time);
     let due = after(now)?;
     status.overdue = after(due)?.max(due + OVERDUE_MIN).to_string();
@@ -75,7 +71,7 @@ pub(crate) fn plan_next_run(
 
 /// # Errors
 /// The field of the spec and what is wrong with it.
-pub(crate) fn plan_next_verification(
+pub fn plan_next_verification(
     spec: &Backup,
     verification: &mut Verification,
     now: Timestamp,

@@ -14,8 +14,8 @@ mod run;
 mod schedule;
 mod verify;
 
-pub(crate) use handle::Backups;
-pub(crate) use metrics::put_metrics;
-pub(crate) use repository::{CREDENTIALS_ID, destination_of};
-pub(crate) use routes::{PATHS, answer};
-pub(crate) use schedule::{plan_next_run, plan_next_verification};
+pub use handle::Backups;
+pub use metrics::put_metrics;
+pub use repository::{CREDENTIALS_ID, destination_of};
+pub use routes::{PATHS, answer};
+pub use schedule::{plan_next_run, plan_next_verification};

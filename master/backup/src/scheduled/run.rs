@@ -129,8 +129,7 @@ async fn save_cluster(
     let saving = async {
         let restic = repository::on_this_host(term, repository).await?;
         let history = restic.prepare(CLUSTER).await?;
-        let made =
-            crate::backup::of(&term.masters, Some(&term.store), &term.identity.work_dir).await;
+        let made = crate::of(&term.masters, Some(&term.store), &term.identity.work_dir).await;
         let (data, _) = made.map_err(|it| it.to_string())?;
         let new =
             history.next(&policy, Contents { bytes: data.len() as u64, is_unprepared: false });
