@@ -24,7 +24,7 @@ use tonic::body::Body;
 use crate::api_tokens::TokenCheck;
 use crate::front::{self, session};
 use crate::namespaces::{Counted, OpenRequests, Place};
-use crate::paths::{ENDPOINTS, STATE_STORE, canonical, is_grpc};
+use crate::paths::{ENDPOINTS, QUOTA_OF, Route, STATE_STORE, canonical, is_grpc};
 use crate::sso;
 
 #[derive(Clone)]
@@ -116,7 +116,7 @@ impl Admission {
 
     fn is_disabled<T>(&self, request: &Request<T>) -> bool {
         let path = canonical(request.uri().path());
-        let endpoint = if path.starts_with("/quota/") { "/quota" } else { path };
+        let endpoint = if path.starts_with(QUOTA_OF) { Route::Quota.path() } else { path };
         !is_grpc(request) && (self.disabled.contains(path) || self.disabled.contains(endpoint))
     }
 
@@ -131,24 +131,26 @@ impl Admission {
                 _ => None,
             };
         }
-        Some(match canonical(path) {
-            "/health" => return None,
+        Some(match Route::of(path) {
+            Some(Route::Health) => return None,
             _ if self.guard.is_cluster() && sso::Route::of(request).is_some() => return None,
             _ if is_read(request.method()) && front::is_ping(path) => return None,
-            session::PATH => Realm::MasterReadOnly,
-            "/version" | "/redirect" if !self.guard.is_cluster() => return None,
+            None if canonical(path) == session::PATH => Realm::MasterReadOnly,
+            Some(Route::Version | Route::Redirect) if !self.guard.is_cluster() => return None,
             // Tells only that an election has happened.
             _ if path == meros_proto::succession::PATH && request.method() == Method::GET => {
                 return None;
             }
-            "/api/v1/scheduler" => Realm::MasterScheduler,
-            "/api/v1"
-            | "/maintenance/schedule"
-            | "/maintenance/status"
-            | "/quota"
-            | "/weights"
-            | "/sign-in"
-            | "/logging/toggle" => Realm::MasterReadWrite,
+            Some(Route::Scheduler) => Realm::MasterScheduler,
+            Some(
+                Route::Operator
+                | Route::MaintenanceSchedule
+                | Route::MaintenanceStatus
+                | Route::Quota
+                | Route::Weights
+                | Route::SignIn
+                | Route::LoggingToggle,
+            ) => Realm::MasterReadWrite,
             _ if is_read(request.method()) => Realm::MasterReadOnly,
             _ => Realm::MasterReadWrite,
         })
@@ -157,15 +159,17 @@ impl Admission {
 
 /// Whether an operator may change something with it. The calls of frameworks are too many for the audit log.
 fn may_change<T>(request: &Request<T>) -> bool {
-    match canonical(request.uri().path()) {
+    match Route::of(request.uri().path()) {
         _ if is_grpc(request) => false,
         // Anybody may send these. They count once their answer names a user.
         _ if sso::Route::of(request).is_some() => false,
-        "/api/v1/scheduler" | "/health" | "/version" | "/redirect" => false,
+        Some(Route::Scheduler | Route::Health | Route::Version | Route::Redirect) => false,
         // Each keystroke of a session in a container is such a request.
-        path if path.starts_with("/agent/") && is_input(request) => false,
-        "/ui" if request.uri().path() == "/ui/task/terminal/input" => false,
-        "/logging/toggle" => request.uri().query().is_some(),
+        None if canonical(request.uri().path()).starts_with("/agent/") && is_input(request) => {
+            false
+        }
+        Some(Route::Ui) if request.uri().path() == "/ui/task/terminal/input" => false,
+        Some(Route::LoggingToggle) => request.uri().query().is_some(),
         _ => !request.method().is_safe(),
     }
 }

@@ -43,7 +43,6 @@ mod standalone_log;
 
 pub mod translate;
 
-pub use api::has_endpoint;
 pub use config::{Config, ConfigError};
 pub use flags::{Flags, Tls};
 pub use limits::{Percent, RateLimit};
@@ -52,5 +51,6 @@ pub use meros_master_services as services;
 pub use meros_master_term::log::{LogError, StorageError};
 pub use meros_master_term::store::StoreError;
 pub use meros_runtime::server::Bound;
+pub use paths::has_endpoint;
 pub use run::{RunError, run};
 pub use standalone_log::StandaloneLog;

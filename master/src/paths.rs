@@ -5,61 +5,136 @@
 
 use http::Request;
 use http::header::CONTENT_TYPE;
+use meros_master_backup::scheduled;
+use meros_master_usage::routes as usage;
 use meros_runtime::http::endpoint_of;
-
-pub(crate) const SCHEDULER: &str = "/api/v1/scheduler";
 
 /// The prefixes of two gRPC services.
 pub(crate) const ENDPOINTS: &str = "/meros.services.v1.";
 pub(crate) const STATE_STORE: &str = "/meros.state.v1.";
 
-/// The endpoints of Mesos that also answer all paths below them.
-pub(crate) const MESOS_ENDPOINTS: &[&str] = &[
-    "/api/v1",
-    SCHEDULER,
-    "/create-volumes",
-    "/destroy-volumes",
-    "/files/browse",
-    "/files/debug",
-    "/files/download",
-    "/files/read",
-    "/flags",
-    "/frameworks",
-    "/health",
-    "/logging/toggle",
-    "/machine/down",
-    "/machine/up",
-    "/maintenance/schedule",
-    "/maintenance/status",
-    "/metrics/snapshot",
-    "/reserve",
-    "/roles",
-    "/slaves",
-    "/state",
-    "/state-summary",
-    "/system/stats",
-    "/tasks",
-    "/teardown",
-    "/ui",
-    "/unreserve",
-    "/version",
-    "/weights",
-];
+/// Followed by a role.
+pub(crate) const QUOTA_OF: &str = "/quota/";
+
+/// Declares routes: `Name = "path"`.
+macro_rules! routes {
+    (with_all_below { $($tree:ident = $root:literal,)* } exact { $($name:ident = $path:literal,)* }) => {
+        /// Features with a crate have their own lists: see [`has_endpoint`].
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Route {
+            $($tree,)*
+            $($name,)*
+        }
+
+        /// As in Mesos, these also answer all paths below them.
+        const WITH_ALL_BELOW: &[&str] = &[$($root),*];
+
+        impl Route {
+            /// `path` may be any alias.
+            pub(crate) fn of(path: &str) -> Option<Self> {
+                match canonical(path) {
+                    $($root => Some(Self::$tree),)*
+                    $($path => Some(Self::$name),)*
+                    _ => None,
+                }
+            }
+
+            pub(crate) const fn path(self) -> &'static str {
+                match self {
+                    $(Self::$tree => $root,)*
+                    $(Self::$name => $path,)*
+                }
+            }
+        }
+    };
+}
+
+routes! {
+    with_all_below {
+        Operator = "/api/v1",
+        Scheduler = "/api/v1/scheduler",
+        CreateVolumes = "/create-volumes",
+        DestroyVolumes = "/destroy-volumes",
+        FilesBrowse = "/files/browse",
+        FilesDebug = "/files/debug",
+        FilesDownload = "/files/download",
+        FilesRead = "/files/read",
+        Flags = "/flags",
+        Frameworks = "/frameworks",
+        Health = "/health",
+        LoggingToggle = "/logging/toggle",
+        MachineDown = "/machine/down",
+        MachineUp = "/machine/up",
+        MaintenanceSchedule = "/maintenance/schedule",
+        MaintenanceStatus = "/maintenance/status",
+        MetricsSnapshot = "/metrics/snapshot",
+        Reserve = "/reserve",
+        Roles = "/roles",
+        Slaves = "/slaves",
+        State = "/state",
+        StateSummary = "/state-summary",
+        SystemStats = "/system/stats",
+        Tasks = "/tasks",
+        Teardown = "/teardown",
+        Ui = "/ui",
+        Unreserve = "/unreserve",
+        Version = "/version",
+        Weights = "/weights",
+    }
+    exact {
+        AgentsCancelDrain = "/agents/cancel-drain",
+        AgentsDrain = "/agents/drain",
+        AgentsDrains = "/agents/drains",
+        AgentsLabels = "/agents/labels",
+        AuthCanI = "/auth/can-i",
+        AuthWhoami = "/auth/whoami",
+        Gateways = "/gateways",
+        Masters = "/masters",
+        MastersBackup = "/masters/backup",
+        MastersFinalize = "/masters/finalize",
+        MastersPromote = "/masters/promote",
+        MastersRecoveryKey = "/masters/recovery-key",
+        MastersRemove = "/masters/remove",
+        MastersRenewCa = "/masters/renew-ca",
+        MastersTokens = "/masters/tokens",
+        MastersTransfer = "/masters/transfer",
+        MastersUpgrade = "/masters/upgrade",
+        Metrics = "/metrics",
+        Networks = "/networks",
+        NetworksWhy = "/networks/why",
+        Plugins = "/plugins",
+        PriorityClasses = "/priority-classes",
+        Quota = "/quota",
+        Redirect = "/redirect",
+        Services = "/services",
+        SignIn = "/sign-in",
+        Why = "/why",
+    }
+}
+
+/// Whether a master answers at `path`, so that a firewall rule for it has an effect.
+pub fn has_endpoint(path: &str) -> bool {
+    let (route, path) = (Route::of(path), canonical(path));
+    route.is_some()
+        || path.starts_with(QUOTA_OF)
+        || scheduled::PATHS.contains(&path)
+        || usage::PATHS.contains(&path)
+}
 
 /// Removes the prefix `/master`, the suffix `.json`, trailing slashes, and what follows an endpoint.
 /// Authentication and firewall rules go by the result, too.
 pub(crate) fn canonical(path: &str) -> &str {
     // Most requests have this path, and each asks several times.
-    if path == SCHEDULER {
+    if path == Route::Scheduler.path() {
         return path;
     }
     let path = path.trim_end_matches('/');
     let path = match path.strip_prefix("/master") {
         Some(rest) if rest.starts_with('/') => rest,
-        _ if path.is_empty() => "/ui",
+        _ if path.is_empty() => Route::Ui.path(),
         _ => path,
     };
-    endpoint_of(path, MESOS_ENDPOINTS).or(path.strip_suffix(".json")).unwrap_or(path)
+    endpoint_of(path, WITH_ALL_BELOW).or(path.strip_suffix(".json")).unwrap_or(path)
 }
 
 pub(crate) fn is_grpc<T>(request: &Request<T>) -> bool {
@@ -70,6 +145,17 @@ pub(crate) fn is_grpc<T>(request: &Request<T>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn firewall_rules_know_the_routes_of_all_masters_and_of_features() {
+        for path in ["/plugins", "/master/state.json", "/quota/web", "/usage/tasks", "/backups/run"]
+        {
+            assert!(has_endpoint(path), "{path}");
+        }
+        for path in ["/plugin", "/masters/none", "/why/not"] {
+            assert!(!has_endpoint(path), "{path}");
+        }
+    }
 
     #[test]
     fn one_thing_has_many_paths() {

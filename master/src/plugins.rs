@@ -10,8 +10,6 @@ use warp::Filter;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
-pub(crate) const PATH: &str = "/plugins";
-
 pub(crate) fn filter(host: Host, guard: Guard) -> BoxedFilter<(Response,)> {
     request::any().map(move |request| answer(&host, &guard, &request)).boxed()
 }

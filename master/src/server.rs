@@ -34,9 +34,9 @@ use warp::reply::Response;
 
 use crate::admission::Admission;
 use crate::front::session;
-use crate::paths::{ENDPOINTS, STATE_STORE, canonical, is_grpc};
+use crate::paths::{ENDPOINTS, Route, STATE_STORE, is_grpc};
 use crate::sso::{self, SignOn};
-use crate::{object_routes, plugins, succession};
+use crate::{object_routes, succession};
 
 /// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,
 /// whose leader may be another master than the registry's.
@@ -126,7 +126,7 @@ pub(crate) async fn serve(
                     }
                     let http = match request.uri().path() {
                         path if path.starts_with(object_routes::PREFIX) => always.objects,
-                        plugins::PATH => always.plugins,
+                        path if path == Route::Plugins.path() => always.plugins,
                         _ => handlers.borrow().http.clone(),
                     };
                     let http = warp::service(http);
@@ -237,7 +237,7 @@ fn is_agent_without_certificate(request: &Request<Incoming>) -> bool {
 /// SUBSCRIBE is the only call without a stream ID.
 fn is_subscribe<T>(request: &Request<T>) -> bool {
     request.method() == Method::POST
-        && canonical(request.uri().path()) == "/api/v1/scheduler"
+        && Route::of(request.uri().path()) == Some(Route::Scheduler)
         && !request.headers().contains_key("mesos-stream-id")
 }
 

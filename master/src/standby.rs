@@ -25,7 +25,7 @@ use warp::reply::Response;
 use crate::api::legacy::{self, metrics, version};
 use crate::api::{files, logging};
 use crate::front::{self, Target};
-use crate::paths::canonical;
+use crate::paths::Route;
 
 #[derive(Clone)]
 pub(crate) struct Standby {
@@ -42,17 +42,21 @@ impl Standby {
     }
 
     async fn answer(self, request: Request) -> Response {
-        let path = canonical(&request.path);
-        if let Some(answer) = files::answer(&self.guard, path, &request).await {
-            return answer;
-        }
-        match path {
-            "/health" => return respond::empty(StatusCode::OK),
-            "/version" => return json(&request, version::render()),
-            "/logging/toggle" => return logging::toggle(&self.guard, &request),
+        match Route::of(&request.path) {
+            Some(
+                route @ (Route::FilesBrowse
+                | Route::FilesDebug
+                | Route::FilesDownload
+                | Route::FilesRead),
+            ) => return files::answer(&self.guard, route, &request).await,
+            Some(Route::Health) => return respond::empty(StatusCode::OK),
+            Some(Route::Version) => return json(&request, version::render()),
+            Some(Route::LoggingToggle) => return logging::toggle(&self.guard, &request),
             _ if self.guard.is_cluster() && request.query.flag("leader", false) => {}
-            path @ ("/flags" | "/metrics" | "/metrics/snapshot") if is_read(&request.method) => {
-                return self.own_endpoint(path, &request);
+            Some(route @ (Route::Flags | Route::Metrics | Route::MetricsSnapshot))
+                if is_read(&request.method) =>
+            {
+                return self.own_endpoint(route, &request);
             }
             _ => {}
         }
@@ -66,10 +70,10 @@ impl Standby {
     }
 
     fn forwards(&self, request: &Request) -> bool {
-        match canonical(&request.path) {
-            "/redirect" => false,
+        match Route::of(&request.path) {
+            Some(Route::Redirect) => false,
             // The cluster's own frameworks reach all masters, and must not depend on a standby.
-            "/api/v1/scheduler" => {
+            Some(Route::Scheduler) => {
                 Subject::of(&request.caller).is_some_and(|it| !it.holds(Policy::SystemFramework))
             }
             _ if self.guard.is_cluster() => true,
@@ -79,8 +83,9 @@ impl Standby {
     }
 
     /// Answers requests for this master's own flags and metrics.
-    fn own_endpoint(&self, path: &str, request: &Request) -> Response {
-        let permission = if path == "/flags" { (Action::ViewFlags, Object::Any) } else { METRICS };
+    fn own_endpoint(&self, route: Route, request: &Request) -> Response {
+        let permission =
+            if route == Route::Flags { (Action::ViewFlags, Object::Any) } else { METRICS };
         if !self.guard.permits(&request.caller, permission.0, permission.1) {
             return respond::text(
                 StatusCode::FORBIDDEN,
@@ -88,9 +93,9 @@ impl Standby {
             );
         }
         let numbers = || metrics::of_standby(self.started.elapsed());
-        match path {
-            "/flags" => json(request, legacy::flags(&self.identity)),
-            "/metrics" => {
+        match route {
+            Route::Flags => json(request, legacy::flags(&self.identity)),
+            Route::Metrics => {
                 let text = metrics::prometheus(&numbers());
                 respond::body(meros_runtime::metrics::MEDIA_TYPE, text.into())
             }
@@ -103,8 +108,8 @@ impl Standby {
 }
 
 fn redirect(leader: &str, request: &Request) -> Response {
-    let location = match (canonical(&request.path), request.raw_query.as_str()) {
-        ("/redirect", _) => format!("//{leader}"),
+    let location = match (Route::of(&request.path), request.raw_query.as_str()) {
+        (Some(Route::Redirect), _) => format!("//{leader}"),
         (_, "") => format!("//{leader}{}", request.path),
         (_, query) => format!("//{leader}{}?{query}", request.path),
     };

@@ -10,13 +10,14 @@ use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::Api;
+use crate::paths::Route;
 
-pub(super) fn answer(api: &Api, path: &str, request: &Request) -> Result<Response, Rejection> {
+pub(super) fn answer(api: &Api, route: Route, request: &Request) -> Result<Response, Rejection> {
     if !is_read(&request.method) {
         return Err(Rejection::method("GET", &request.method));
     }
-    let answer = match (path, Subject::of(&request.caller)) {
-        ("/auth/can-i", _) => can_i(api, request)?,
+    let answer = match (route, Subject::of(&request.caller)) {
+        (Route::AuthCanI, _) => can_i(api, request)?,
         (_, Some(subject)) => json!(subject),
         (_, None) => json!({"principal": request.caller.principal}),
     };

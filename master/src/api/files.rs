@@ -16,32 +16,35 @@ use serde_json::Value;
 use warp::Reply;
 use warp::reply::Response;
 
+use crate::paths::Route;
+
 /// The log's virtual path.
 const LOG: &str = "/master/log";
 
-/// Handles paths below `/files`. Returns `None` for unknown ones.
-pub(crate) async fn answer(guard: &Guard, path: &str, request: &Request) -> Option<Response> {
-    let is_known =
-        ["/files/browse", "/files/read", "/files/download", "/files/debug"].contains(&path);
-    Some(match (is_known, is_read(&request.method)) {
-        (false, _) => return None,
-        (true, false) => respond::Rejection::method("GET", &request.method).into_response(),
-        (true, true) if path == "/files/debug" => debug(guard, request),
-        (true, true) => show(guard, path, request).await,
-    })
+/// Handles the routes below `/files`.
+pub(crate) async fn answer(guard: &Guard, route: Route, request: &Request) -> Response {
+    match route {
+        _ if !is_read(&request.method) => {
+            respond::Rejection::method("GET", &request.method).into_response()
+        }
+        Route::FilesDebug => debug(guard, request),
+        _ => show(guard, route, request).await,
+    }
 }
 
-async fn show(guard: &Guard, path: &str, request: &Request) -> Response {
+async fn show(guard: &Guard, route: Route, request: &Request) -> Response {
     let query = match FileQuery::of(&request.query) {
         Ok(query) => query,
         Err(refusal) => return respond::text(StatusCode::BAD_REQUEST, refusal),
     };
     let (caller, file) = (&request.caller, query.path.clone());
-    let answered = match path {
-        "/files/browse" => with_log(guard, caller, &file, move |files| files.browse(&query.path))
-            .await
-            .map(|entries| json(request, listing(&entries).to_string().into())),
-        "/files/read" => {
+    let answered = match route {
+        Route::FilesBrowse => {
+            with_log(guard, caller, &file, move |files| files.browse(&query.path))
+                .await
+                .map(|entries| json(request, listing(&entries).to_string().into()))
+        }
+        Route::FilesRead => {
             let follows = request.query.flag("follow", false);
             if follows
                 && let Some(offset @ 0..) = query.offset
@@ -71,7 +74,7 @@ async fn show(guard: &Guard, path: &str, request: &Request) -> Response {
 
 /// Handles `/files/debug`, which maps virtual paths to paths on the host.
 fn debug(guard: &Guard, request: &Request) -> Response {
-    let endpoint = Object::Path("/files/debug");
+    let endpoint = Object::Path(Route::FilesDebug.path());
     if !guard.permits(&request.caller, Action::GetEndpoint, endpoint) {
         return respond::text(
             StatusCode::FORBIDDEN,

@@ -24,31 +24,32 @@ use meros_runtime::http::{CallError, MemoryPermit, check_list, decode_call};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
+use crate::paths::Route;
 
-pub(crate) async fn answer(api: &Arc<Api>, mut request: Request, path: &str) -> Response {
-    let answered = match (path, &request.method) {
-        ("/maintenance/schedule", &(Method::GET | Method::HEAD)) => {
+pub(crate) async fn answer(api: &Arc<Api>, mut request: Request, route: Route) -> Response {
+    let answered = match (route, &request.method) {
+        (Route::MaintenanceSchedule, &(Method::GET | Method::HEAD)) => {
             let view = view(api, &request.caller, Action::GetMaintenanceSchedule).await;
             view.map(|view| respond::json(&request, text(&schedule(&view))))
         }
-        ("/maintenance/status", &(Method::GET | Method::HEAD)) => {
+        (Route::MaintenanceStatus, &(Method::GET | Method::HEAD)) => {
             let view = view(api, &request.caller, Action::GetMaintenanceStatus).await;
             view.map(|view| respond::json(&request, text(&status(&view))))
         }
-        ("/maintenance/schedule", &Method::POST) => match read_schedule(&mut request).await {
+        (Route::MaintenanceSchedule, &Method::POST) => match read_schedule(&mut request).await {
             Ok((schedule, _room)) => Ok(update(api, &request.caller, schedule).await),
             Err(rejection) => Err(rejection),
         },
-        ("/machine/down", &Method::POST) => match read_machines(&mut request).await {
+        (Route::MachineDown, &Method::POST) => match read_machines(&mut request).await {
             Ok(machines) => Ok(start(api, &request.caller, machines).await),
             Err(rejection) => Err(rejection),
         },
-        ("/machine/up", &Method::POST) => match read_machines(&mut request).await {
+        (Route::MachineUp, &Method::POST) => match read_machines(&mut request).await {
             Ok(machines) => Ok(stop(api, &request.caller, machines).await),
             Err(rejection) => Err(rejection),
         },
-        ("/maintenance/schedule", other) => Err(Rejection::method("GET, POST", other)),
-        ("/maintenance/status", other) => Err(Rejection::method("GET", other)),
+        (Route::MaintenanceSchedule, other) => Err(Rejection::method("GET, POST", other)),
+        (Route::MaintenanceStatus, other) => Err(Rejection::method("GET", other)),
         (_, other) => Err(Rejection::method("POST", other)),
     };
     answered.unwrap_or_else(Rejection::into_response)

@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler, upgrade};
+use crate::paths::Route;
 
 /// The longest lifetime of an expiring join token.
 const TOKEN_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -88,8 +89,8 @@ struct RenewedAuthority {
     former_until: Option<String>,
 }
 
-pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Response {
-    if !api.guard.permits(&request.caller, Action::GetEndpoint, Object::Path(path)) {
+pub(crate) async fn answer(api: &Api, route: Route, mut request: Request) -> Response {
+    if !api.guard.permits(&request.caller, Action::GetEndpoint, Object::Path(route.path())) {
         return respond::text(
             StatusCode::FORBIDDEN,
             not_authorized("ask this of the masters", Action::GetEndpoint),
@@ -99,12 +100,12 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
         Ok(members) => members,
         Err(error) => return respond::text(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
     };
-    let is_read = matches!(path, "/masters" | "/masters/upgrade");
+    let is_read = matches!(route, Route::Masters | Route::MastersUpgrade);
     if (request.method == Method::POST) == is_read {
         let allowed = if is_read { "GET" } else { "POST" };
         return Rejection::method(allowed, &request.method).into_response();
     }
-    if path == "/masters/upgrade" {
+    if route == Route::MastersUpgrade {
         return upgrade::show(api, &request).await.unwrap_or_else(Rejection::into_response);
     }
     if is_read {
@@ -113,7 +114,7 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
         return json(&request, view);
     }
     // POST and not GET, because a backup contains the authority's private key.
-    if path == "/masters/backup" {
+    if route == Route::MastersBackup {
         // `meros backup` of the first release asks for no format, and refuses all but its own.
         let store = (request.query.get("format") == Some("2")).then_some(&api.store);
         return match backup::of(&api.masters, store, &api.identity.work_dir).await {
@@ -129,24 +130,24 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
             Err(error) => respond::text(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         };
     }
-    if path == "/masters/renew-ca" {
+    if route == Route::MastersRenewCa {
         return renew_authority(api, &request).await;
     }
     let body = match request.take_short_body().await {
         Ok(body) => body,
         Err(rejection) => return rejection.into_response(),
     };
-    if path == "/masters/finalize" {
+    if route == Route::MastersFinalize {
         let answer = upgrade::finalize(api, &request, &body).await;
         return answer.unwrap_or_else(Rejection::into_response);
     }
-    if path == "/masters/tokens" {
+    if route == Route::MastersTokens {
         return match serde_json::from_slice::<TokenOrder>(&body) {
             Ok(order) => tokens(api, &request, order).await,
             Err(error) => unparsable_order(&error),
         };
     }
-    if path == "/masters/recovery-key" {
+    if route == Route::MastersRecoveryKey {
         return match serde_json::from_slice(&body) {
             Ok(order) => set_recovery_key(api, order).await,
             Err(error) => unparsable_order(&error),
@@ -160,11 +161,11 @@ pub(crate) async fn answer(api: &Api, path: &str, mut request: Request) -> Respo
         |it: &Progress| it.member.address == wanted || it.member.id.to_string() == wanted;
     match members.all.into_iter().find(is_wanted) {
         None => respond::text(StatusCode::NOT_FOUND, format!("There is no master '{wanted}'")),
-        Some(master) if path == "/masters/remove" => change(api, Kind::Removed, master).await,
-        Some(master) if path == "/masters/promote" && master.is_voter => {
+        Some(master) if route == Route::MastersRemove => change(api, Kind::Removed, master).await,
+        Some(master) if route == Route::MastersPromote && master.is_voter => {
             respond::text(StatusCode::CONFLICT, "That master has a vote already")
         }
-        Some(master) if path == "/masters/promote" => change(api, Kind::Voter, master).await,
+        Some(master) if route == Route::MastersPromote => change(api, Kind::Voter, master).await,
         Some(master) if !master.is_voter => {
             respond::text(StatusCode::CONFLICT, "A master without a vote can't lead")
         }

@@ -55,4 +55,3 @@ mod test_term;
 pub(crate) use context::Api;
 pub(crate) use pages::menu;
 pub(crate) use routes::filter;
-pub use routes::has_endpoint;

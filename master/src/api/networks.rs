@@ -19,12 +19,17 @@ use serde_json::{Value, json};
 use warp::reply::Response;
 
 use crate::api::{Api, why_network};
+use crate::paths::Route;
 
-pub(crate) async fn answer(api: &Api, path: &str, request: Request) -> Result<Response, Rejection> {
+pub(crate) async fn answer(
+    api: &Api,
+    route: Route,
+    request: Request,
+) -> Result<Response, Rejection> {
     if !is_read(&request.method) {
         return Err(Rejection::method("GET", &request.method));
     }
-    let is_why = path == "/networks/why";
+    let is_why = route == Route::NetworksWhy;
     let is_summary = !is_why && request.query.flag("summary", false);
     if is_why {
         api.objects.catch_up().await?;

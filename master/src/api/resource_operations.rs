@@ -20,9 +20,10 @@ use serde_json::value::RawValue;
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
+use crate::paths::Route;
 
 /// Handles the four older endpoints. Their form is `slaveId=ID&resources=JSON`, or `volumes=JSON`.
-pub(crate) async fn answer(api: &Arc<Api>, path: &str, mut request: Request) -> Response {
+pub(crate) async fn answer(api: &Arc<Api>, route: Route, mut request: Request) -> Response {
     if request.method != Method::POST {
         return Rejection::method("POST", &request.method).into_response();
     }
@@ -31,13 +32,13 @@ pub(crate) async fn answer(api: &Arc<Api>, path: &str, mut request: Request) -> 
         Err(rejection) => return rejection.into_response(),
     };
     let form = Query::parse(&String::from_utf8_lossy(&body));
-    match read(path, &form) {
+    match read(route, &form) {
         Ok((agent, operation)) => change(api, &request.caller, &agent, operation).await,
         Err(error) => respond::text(StatusCode::BAD_REQUEST, error),
     }
 }
 
-fn read(path: &str, form: &Query) -> Result<(String, Operation), String> {
+fn read(route: Route, form: &Query) -> Result<(String, Operation), String> {
     let part = |name: &str| {
         let given = form.get(name).map(str::to_owned);
         given.ok_or_else(|| format!("Missing '{name}' query parameter in the request body"))
@@ -48,13 +49,13 @@ fn read(path: &str, form: &Query) -> Result<(String, Operation), String> {
             format!("Error in parsing '{name}' query parameter in the request body: {error}")
         })
     };
-    let operation = match path {
-        "/reserve" => {
+    let operation = match route {
+        Route::Reserve => {
             let reserve = Reserve { resources: list("resources")?, source: Vec::new() };
             Operation::reserve(None, &reserve)
         }
-        "/unreserve" => Operation::unreserve(None, &list("resources")?),
-        "/create-volumes" => Operation::create(None, &list("volumes")?),
+        Route::Unreserve => Operation::unreserve(None, &list("resources")?),
+        Route::CreateVolumes => Operation::create(None, &list("volumes")?),
         _ => Operation::destroy(None, &list("volumes")?),
     };
     Ok((agent, operation))

@@ -24,7 +24,7 @@ use crate::api::{
     priority_classes, quota, resource_operations, scheduler, services, teardown, weights, why,
 };
 use crate::front::{self, Target};
-use crate::paths::{MESOS_ENDPOINTS, SCHEDULER, canonical};
+use crate::paths::{QUOTA_OF, Route, canonical};
 
 pub(crate) fn filter(api: Arc<Api>) -> BoxedFilter<(Response,)> {
     request::any().then(move |request| answer(Arc::clone(&api), request)).boxed()
@@ -32,167 +32,120 @@ pub(crate) fn filter(api: Arc<Api>) -> BoxedFilter<(Response,)> {
 
 async fn answer(api: Arc<Api>, request: Request) -> Response {
     api.counters.add(Counter::HttpRequests);
-    if canonical(&request.path) == SCHEDULER {
+    let route = Route::of(&request.path);
+    if route == Some(Route::Scheduler) {
         return scheduler::answer(&api, request).await;
     }
     // Boxed, because the future of each scheduler's call would be as large as this one.
-    Box::pin(answer_other(api, request)).await
+    Box::pin(answer_other(api, route, request)).await.unwrap_or_else(Rejection::into_response)
 }
 
-async fn answer_other(api: Arc<Api>, request: Request) -> Response {
+async fn answer_other(
+    api: Arc<Api>,
+    route: Option<Route>,
+    request: Request,
+) -> Result<Response, Rejection> {
     if let Some(target) = Target::of(&request.path) {
-        return front::to_peer(&api, target, request).await;
+        return Ok(front::to_peer(&api, target, request).await);
     }
-    let path = request.path.clone();
-    if let Some(answer) = files::answer(&api.guard, canonical(&path), &request).await {
-        return answer;
-    }
-    match canonical(&path) {
-        "/api/v1" => operator::answer(&api, request).await,
-        "/ui" | "/sign-in" => pages::answer(api, request).await,
-        "/teardown" => teardown::answer(&api, request).await,
-        "/quota" if !is_read(&request.method) => quota::answer(&api, None, request).await,
-        "/agents/labels" => agent_lifecycle::label(&api, request).await,
-        "/agents/drain" => {
-            drains::start(&api, request).await.unwrap_or_else(Rejection::into_response)
+    let Some(route) = route else { return Ok(answer_unlisted(&api, request).await) };
+    Ok(match route {
+        Route::Operator => operator::answer(&api, request).await,
+        Route::Ui | Route::SignIn => pages::answer(api, request).await,
+        Route::Teardown => teardown::answer(&api, request).await,
+        Route::Quota if !is_read(&request.method) => quota::answer(&api, None, request).await,
+        Route::Weights if !is_read(&request.method) => weights::update(&api, request).await,
+        Route::AgentsLabels => agent_lifecycle::label(&api, request).await,
+        Route::AgentsDrain => drains::start(&api, request).await?,
+        Route::AgentsCancelDrain => drains::cancel(&api, request).await?,
+        Route::AgentsDrains => drains::list(&api, request).await?,
+        Route::AuthWhoami | Route::AuthCanI => super::auth::answer(&api, route, &request)?,
+        Route::FilesBrowse | Route::FilesDebug | Route::FilesDownload | Route::FilesRead => {
+            files::answer(&api.guard, route, &request).await
         }
-        "/agents/cancel-drain" => {
-            drains::cancel(&api, request).await.unwrap_or_else(Rejection::into_response)
+        Route::Gateways => super::gateways::answer(api, request).await,
+        Route::Services => services::answer(&api, request).await,
+        Route::Networks | Route::NetworksWhy => networks::answer(&api, route, request).await?,
+        Route::Why => why::answer(&api, request).await,
+        Route::PriorityClasses => priority_classes::answer(&api, request).await,
+        Route::Masters
+        | Route::MastersBackup
+        | Route::MastersFinalize
+        | Route::MastersPromote
+        | Route::MastersRecoveryKey
+        | Route::MastersRemove
+        | Route::MastersRenewCa
+        | Route::MastersTokens
+        | Route::MastersTransfer
+        | Route::MastersUpgrade => masters::answer(&api, route, request).await,
+        Route::LoggingToggle => logging::toggle(&api.guard, &request),
+        Route::MaintenanceSchedule
+        | Route::MaintenanceStatus
+        | Route::MachineDown
+        | Route::MachineUp => maintenance::answer(&api, request, route).await,
+        Route::Reserve | Route::Unreserve | Route::CreateVolumes | Route::DestroyVolumes => {
+            resource_operations::answer(&api, route, request).await
         }
-        "/agents/drains" => {
-            drains::list(&api, request).await.unwrap_or_else(Rejection::into_response)
+        // Both were answered before, except for aliases of the latter.
+        Route::Scheduler | Route::Plugins => not_found(route.path()),
+
+        // The rest is only read. Views filter their objects by permission.
+        _ if !is_read(&request.method) => return Err(Rejection::method("GET", &request.method)),
+        Route::Health => respond::empty(StatusCode::OK),
+        Route::Redirect => redirect(&api),
+        Route::Version => json(&request, version::render()),
+        Route::SystemStats => json(&request, legacy::system_stats()),
+        Route::State => render(&api, &request, View::State).await,
+        Route::StateSummary => render(&api, &request, View::StateSummary).await,
+        Route::Slaves => render(&api, &request, View::slaves(&request.query)).await,
+        Route::Frameworks => render(&api, &request, View::frameworks(&request.query)).await,
+        Route::Tasks => render(&api, &request, View::tasks(&request.query)).await,
+        Route::Roles => render(&api, &request, View::Roles).await,
+        Route::Weights => render(&api, &request, View::Weights).await,
+        Route::Quota => render(&api, &request, View::Quota).await,
+        Route::Flags => {
+            check_read(&api, &request, (Action::ViewFlags, Object::Any))?;
+            json(&request, legacy::flags(&api.identity))
         }
-        path @ ("/auth/whoami" | "/auth/can-i") => {
-            super::auth::answer(&api, path, &request).unwrap_or_else(Rejection::into_response)
+        Route::Metrics => {
+            check_read(&api, &request, METRICS)?;
+            render(&api, &request, View::Metrics).await
         }
-        path if scheduled::PATHS.contains(&path) => {
-            scheduled::answer(&api.backups, path, request).await
+        Route::MetricsSnapshot => {
+            check_read(&api, &request, METRICS)?;
+            meros_runtime::metrics::check_timeout(&request.query)
+                .map_err(|why| Rejection::new(StatusCode::BAD_REQUEST, why))?;
+            render(&api, &request, View::MetricsSnapshot).await
         }
-        "/gateways" => super::gateways::answer(api, request).await,
-        "/services" => services::answer(&api, request).await,
-        path @ ("/networks" | "/networks/why") => {
-            networks::answer(&api, path, request).await.unwrap_or_else(Rejection::into_response)
-        }
-        "/why" => why::answer(&api, request).await,
-        "/priority-classes" => priority_classes::answer(&api, request).await,
-        path @ ("/masters"
-        | "/masters/remove"
-        | "/masters/promote"
-        | "/masters/transfer"
-        | "/masters/tokens"
-        | "/masters/renew-ca"
-        | "/masters/recovery-key"
-        | "/masters/upgrade"
-        | "/masters/finalize"
-        | "/masters/backup") => masters::answer(&api, path, request).await,
-        path if usage::PATHS.contains(&path) => {
-            usage::answer(Arc::clone(&api.term), Arc::clone(&api.usage), path, request).await
-        }
-        "/logging/toggle" => logging::toggle(&api.guard, &request),
-        "/weights" if !is_read(&request.method) => weights::update(&api, request).await,
-        path @ ("/maintenance/schedule"
-        | "/maintenance/status"
-        | "/machine/down"
-        | "/machine/up") => maintenance::answer(&api, request, path).await,
-        path @ ("/reserve" | "/unreserve" | "/create-volumes" | "/destroy-volumes") => {
-            resource_operations::answer(&api, path, request).await
-        }
-        path => match (path.strip_prefix("/quota/"), Resource::at(path)) {
-            (Some(role), _) => {
-                let role = percent_decoded(role);
-                quota::answer(&api, Some(&role), request).await
-            }
-            (None, Some(resource)) => read_endpoint(&api, request, resource).await,
-            (None, None) => {
-                respond::text(StatusCode::NOT_FOUND, format!("There is nothing at '{path}'"))
-            }
-        },
+    })
+}
+
+/// Answers the paths of features, and those with a parameter.
+async fn answer_unlisted(api: &Arc<Api>, request: Request) -> Response {
+    let path = canonical(&request.path).to_owned();
+    if scheduled::PATHS.contains(&path.as_str()) {
+        scheduled::answer(&api.backups, &path, request).await
+    } else if usage::PATHS.contains(&path.as_str()) {
+        usage::answer(Arc::clone(&api.term), Arc::clone(&api.usage), &path, request).await
+    } else if let Some(role) = path.strip_prefix(QUOTA_OF) {
+        quota::answer(api, Some(&percent_decoded(role)), request).await
+    } else {
+        not_found(&path)
     }
 }
 
-/// Whether a master answers at `path`, so that a firewall rule for it has an effect.
-pub fn has_endpoint(path: &str) -> bool {
-    let path = canonical(path);
-    MESOS_ENDPOINTS.contains(&path)
-        || Resource::at(path).is_some()
-        || ["/agents/labels", "/masters", "/priority-classes", "/services", "/sign-in", "/why"]
-            .contains(&path)
-        || ["/agents/cancel-drain", "/agents/drain", "/agents/drains"].contains(&path)
-        || ["/auth/can-i", "/auth/whoami", "/gateways", "/networks", "/networks/why"]
-            .contains(&path)
-        || ["/masters/finalize", "/masters/upgrade"].contains(&path)
-        || scheduled::PATHS.contains(&path)
-        || path.starts_with("/quota/")
-        || usage::PATHS.contains(&path)
-        || path.strip_prefix("/masters/").is_some_and(|order| {
-            ["backup", "promote", "recovery-key", "remove", "renew-ca", "tokens", "transfer"]
-                .contains(&order)
-        })
+fn not_found(path: &str) -> Response {
+    respond::text(StatusCode::NOT_FOUND, format!("There is nothing at '{path}'"))
 }
 
-/// An endpoint for `GET`.
-enum Resource {
-    Health,
-    Version,
-    Flags,
-    Redirect,
-    SystemStats,
-    View(fn(&Request) -> Result<View, String>),
-}
-
-impl Resource {
-    fn at(path: &str) -> Option<Self> {
-        Some(match path {
-            "/health" => Self::Health,
-            "/version" => Self::Version,
-            "/flags" => Self::Flags,
-            "/redirect" => Self::Redirect,
-            "/system/stats" => Self::SystemStats,
-            "/state" => Self::View(|_| Ok(View::State)),
-            "/state-summary" => Self::View(|_| Ok(View::StateSummary)),
-            "/slaves" => Self::View(|request| Ok(View::slaves(&request.query))),
-            "/frameworks" => Self::View(|request| Ok(View::frameworks(&request.query))),
-            "/tasks" => Self::View(|request| Ok(View::tasks(&request.query))),
-            "/roles" => Self::View(|_| Ok(View::Roles)),
-            "/weights" => Self::View(|_| Ok(View::Weights)),
-            "/quota" => Self::View(|_| Ok(View::Quota)),
-            "/metrics/snapshot" => Self::View(|request| {
-                meros_runtime::metrics::check_timeout(&request.query)
-                    .map(|()| View::MetricsSnapshot)
-            }),
-            "/metrics" => Self::View(|_| Ok(View::Metrics)),
-            _ => return None,
-        })
-    }
-}
-
-async fn read_endpoint(api: &Api, request: Request, resource: Resource) -> Response {
-    if !is_read(&request.method) {
-        return Rejection::method("GET", &request.method).into_response();
-    }
-    // Views filter their objects by permission instead.
-    let permission = match canonical(&request.path) {
-        "/flags" => Some((Action::ViewFlags, Object::Any)),
-        // Both show the same metrics, so both require the same permission.
-        "/metrics" | "/metrics/snapshot" => Some(METRICS),
-        _ => None,
-    };
-    if let Some((action, object)) = permission
-        && !api.guard.permits(&request.caller, action, object)
-    {
-        return respond::text(StatusCode::FORBIDDEN, not_authorized("read this endpoint", action));
-    }
-    match resource {
-        Resource::Health => respond::empty(StatusCode::OK),
-        Resource::Redirect => redirect(api),
-        Resource::Version => json(&request, version::render()),
-        Resource::Flags => json(&request, legacy::flags(&api.identity)),
-        Resource::SystemStats => json(&request, legacy::system_stats()),
-        Resource::View(view) => match view(&request) {
-            Ok(view) => render(api, &request, view).await,
-            Err(message) => respond::text(StatusCode::BAD_REQUEST, message),
-        },
-    }
+fn check_read(
+    api: &Api,
+    request: &Request,
+    (action, object): (Action, Object<'_>),
+) -> Result<(), Rejection> {
+    let refusal =
+        || Rejection::new(StatusCode::FORBIDDEN, not_authorized("read this endpoint", action));
+    api.guard.permits(&request.caller, action, object).then_some(()).ok_or_else(refusal)
 }
 
 /// Redirects to the leader, which is this master.

@@ -23,7 +23,7 @@ use meros_runtime::revocation::Revocation;
 use meros_runtime::server::{Answer, Connection};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
-use crate::paths::canonical;
+use crate::paths::Route;
 
 /// POST with a credential signs in, DELETE signs out.
 pub(crate) const PATH: &str = "/session";
@@ -98,7 +98,8 @@ fn public<T>(request: &Request<T>) -> Option<Response<Bytes>> {
         headers.get(header::ACCEPT).is_some_and(|it| it.as_bytes().starts_with(b"text/html"))
             && !headers.contains_key(header::AUTHORIZATION)
             && !headers.contains_key(PROOF_HEADER);
-    let is_page = matches!(canonical(path), "/ui" | "/sign-in") || path.starts_with("/ui/sign-in/");
+    let is_page = matches!(Route::of(path), Some(Route::Ui | Route::SignIn))
+        || path.starts_with("/ui/sign-in/");
     (is_navigation && is_page).then(meros_web::sign_in_page)
 }
 
