@@ -1,41 +1,42 @@
 //! What the agent is run with: flags, checked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
-pub use meros_agent_services::Resolver;
 use meros_proto::attributes::Attributes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::required::Required;
-use meros_proto::resources::{Ranges, Resources, Role, Scalar};
+use meros_proto::resources::{Ranges, Resources, Role};
 use meros_proto::v1::DomainInfo;
-use meros_proto::{json, spans, v1};
+use meros_proto::{json, spans};
 use meros_runtime::host_name;
 use meros_runtime::tls::accept::TlsMode;
 use meros_runtime::tls::token::Invitation;
 use tokio_util::sync::CancellationToken;
 
+use crate::additions::AllAdditions;
+use crate::executor::settings::LaunchSettings;
+use crate::flag_value::{bad, span, value_or_file};
+use crate::flags::Flags;
+use crate::image_volumes::ImageVolumes;
+use crate::limits::Limits;
+use crate::simulate::Simulation;
+
+pub use meros_agent_services::Resolver;
+
+pub use crate::executor::settings::Overhead;
 pub use crate::executor::socket::Settings as SocketSettings;
 pub use crate::fetcher::settings::Settings as FetcherSettings;
 pub use crate::flag_value::ConfigError;
-use crate::flag_value::{bad, span, value_or_file};
-use crate::flags::Flags;
 pub use crate::flags::Recover;
-use crate::limits::Limits;
-use crate::networks::DaemonNetworks;
 pub use crate::oversubscription::settings::{
     Settings as OversubscriptionSettings, Source as OversubscriptionSource,
 };
-use crate::prepare::AllAdditions;
 pub use crate::reconfigure::ReconfigurationPolicy;
 pub use crate::sandbox::gc::Settings as GcSettings;
-use crate::sandbox::image_volumes::ImageVolumes;
 pub use crate::sandbox::quota::Settings as QuotaSettings;
-use crate::simulate::Simulation;
 
 /// What the agent is run with.
 #[derive(Debug, Clone)]
@@ -147,20 +148,6 @@ pub enum OnShutdown {
     Leave,
 }
 
-/// Added to a task's limits, never to the books.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Overhead {
-    /// CPUs.
-    pub cpus: Scalar,
-    /// Megabytes.
-    pub mem: Scalar,
-}
-
-impl Overhead {
-    /// Nothing.
-    pub const ZERO: Self = Self { cpus: Scalar::ZERO, mem: Scalar::ZERO };
-}
-
 /// How the launcher process is started.
 #[derive(Debug, Clone)]
 pub struct LauncherCommand {
@@ -168,54 +155,6 @@ pub struct LauncherCommand {
     pub exe: PathBuf,
     /// Arguments with which it calls [`crate::launcher::main`].
     pub args: Vec<String>,
-}
-
-/// What the operator decided for everything that the agent starts.
-#[derive(Debug, Clone)]
-pub(crate) struct LaunchSettings {
-    /// What every task's environment starts with.
-    pub(crate) environment: BTreeMap<String, String>,
-    pub(crate) overhead: Overhead,
-    /// Whether requested `cpus` are a ceiling, too.
-    pub(crate) cfs_quota: bool,
-    pub(crate) shutdown_grace: Duration,
-    /// Whether tasks run as the users that they name.
-    pub(crate) switch_user: bool,
-    /// Where a container with a file system of its own has its sandbox.
-    pub(crate) sandbox_directory: String,
-    /// The unix socket on which executors reach the agent, too.
-    pub(crate) socket: Option<PathBuf>,
-    /// How long executors try to reach an agent that is away.
-    pub(crate) recovery_timeout: Duration,
-    /// How long one that is back waits for them.
-    pub(crate) reregistration_timeout: Duration,
-    pub(crate) resolver: Resolver,
-    /// What was prepared for each container.
-    pub(crate) additions: AllAdditions,
-    pub(crate) image_volumes: ImageVolumes,
-    pub(crate) limits: Limits,
-    /// `None`: the agent has no part in the cluster's networks.
-    pub(crate) networks: Option<Arc<DaemonNetworks>>,
-}
-
-/// The host's user that owns the sandboxes of confined tasks.
-pub(crate) const CONFINED_USER: &str = "nobody";
-
-impl LaunchSettings {
-    /// The user that a command runs as; `None`: the agent's own.
-    pub(crate) fn user_of(
-        &self,
-        command: &v1::CommandInfo,
-        framework: &v1::FrameworkInfo,
-        is_confined: bool,
-    ) -> Option<String> {
-        // The user that a confined task names is only one of its image.
-        let named = is_confined
-            .then_some(CONFINED_USER)
-            .or(command.user.as_deref())
-            .or(framework.user.as_deref());
-        named.filter(|_| self.switch_user).map(str::to_owned)
-    }
 }
 
 impl TryFrom<Flags> for Config {
@@ -391,12 +330,6 @@ impl Config {
         flags.extend(self.quota.in_effect());
         flags.extend(self.oversubscription.in_effect());
         flags
-    }
-}
-
-impl fmt::Display for Overhead {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cpus:{};mem:{}", self.cpus, self.mem)
     }
 }
 

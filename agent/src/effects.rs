@@ -16,17 +16,17 @@ use meros_runtime::log_file;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{info, warn};
 
-use crate::config::LaunchSettings;
 use crate::containerizer::{self, Containerizer, WaitStatus};
+use crate::dispatch::Router;
+use crate::executor::settings::LaunchSettings;
 use crate::executor::streams::Streams;
 use crate::executor::{command, launch};
 use crate::health::CheckerHandle;
 use crate::host::Host;
+use crate::image_volumes::ImageVolumes;
 use crate::link::{LinkHandle, Order};
 use crate::networks::Networks;
 use crate::prepare::{Job, Preparations};
-use crate::runtimes::Router;
-use crate::sandbox::image_volumes::ImageVolumes;
 use crate::sandbox::volumes;
 
 /// What effects are carried out with.

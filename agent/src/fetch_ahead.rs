@@ -18,8 +18,8 @@ use meros_secrets::places::{self, Place};
 use meros_secrets::split_grant;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::CONFINED_USER;
 use crate::containerizer::{Containerizer, LaunchSpec};
+use crate::executor::settings::CONFINED_USER;
 use crate::fetcher::{Fetches, Stage};
 use crate::link::{LinkHandle, Order};
 use crate::prepare::secrets::SecretClient;

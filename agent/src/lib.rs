@@ -3,7 +3,7 @@
 //! What is decided is in the crate `meros-agent-core`; here it is carried out. Read in this order:
 //! [`flags`] and [`config`] say what an agent is run with, [`run`](mod@run) puts the parts together,
 //! the link carries the talk with the master, [`containerizer`] and [`launcher`] turn a command into
-//! processes, `runtimes` has containers started by others such as Docker, [`sandbox`] is where those leave their output, the API shows all of it. [`simulate`] runs
+//! processes, `dispatch` has containers started by others such as Docker, [`sandbox`] is where those leave their output, the API shows all of it. [`simulate`] runs
 //! many agents at once that only pretend to start anything.
 
 pub mod config;
@@ -13,21 +13,28 @@ pub mod flags;
 pub mod error;
 pub mod run;
 
+mod additions;
 mod background;
 mod describe;
 mod effects;
+mod executor_id;
 mod host;
 pub mod host_probes;
 mod inventory;
+mod kernel_text;
 mod link;
 mod log;
 mod mailbox;
+mod names;
 mod random;
 mod reconfigure;
+mod registration;
 mod work_dir;
 
 mod api_containers;
 pub mod containerizer;
+mod dispatch;
+mod image_volumes;
 pub mod launcher;
 mod limits;
 mod runtimes;
@@ -37,6 +44,7 @@ mod tree_walk;
 mod usage;
 mod volumes;
 
+mod daemon_networks;
 mod executor;
 mod fetch_ahead;
 mod fetcher;

@@ -3,8 +3,6 @@
 use meros_agent_core::Input;
 use meros_runtime::inbox::{Inbox, Refused};
 
-use crate::simulate::Member;
-
 /// Takes inputs for one agent. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) enum Mailbox {
@@ -41,5 +39,21 @@ impl Mailbox {
             Self::Own(inbox) => inbox.try_send(input),
             Self::Shared(member, inbox) => inbox.try_send((*member, input)),
         }
+    }
+}
+
+/// One of a herd of simulated agents, counted from 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Member(pub(crate) u32);
+
+impl Member {
+    /// Its place in a list of all members.
+    pub(crate) fn index(self) -> usize {
+        self.0 as usize
+    }
+
+    /// As it is called outside, where counting begins with 1.
+    pub(crate) fn number(self) -> u32 {
+        self.0 + 1
     }
 }

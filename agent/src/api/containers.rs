@@ -26,7 +26,7 @@ use super::model::executor_name;
 use super::viewer::user_of_task;
 use super::{Api, Request};
 use crate::containerizer::{Cgroups, measure_network};
-use crate::executor::id::executor_of;
+use crate::executor_id::executor_of;
 use crate::host::Host;
 use crate::link::translate::{place_of, status as full_status};
 use crate::runtimes::Runtimes;

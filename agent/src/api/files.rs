@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use super::answer::{Answer, lacks};
 use super::viewer::{user_of_executor, user_of_task};
 use super::{Api, Request};
-use crate::executor::id::executor_of;
+use crate::executor_id::executor_of;
 use crate::sandbox::place::Place;
 use crate::sandbox::{paths, role};
 use crate::work_dir::SANDBOXES;

@@ -19,7 +19,7 @@ use meros_proto::wire::{self, Encoding};
 
 use super::model::{drain_config, executor_name};
 use super::viewer::Viewer;
-use crate::executor::id::executor_of;
+use crate::executor_id::executor_of;
 use crate::host::Host;
 use crate::link::translate::{place_of, status};
 

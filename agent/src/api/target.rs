@@ -16,8 +16,8 @@ use meros_proto::wire::{self, Encoding};
 use super::answer::{forbidden, invalid, lacks};
 use super::{Answer, Api, Request};
 use crate::api_containers::{ApiContainers, Record};
-use crate::config::{LaunchSettings, Overhead};
 use crate::containerizer::{Containerizer, LaunchSpec, Nesting};
+use crate::executor::settings::{LaunchSettings, Overhead};
 use crate::executor::{command, environment, launch, limits};
 use crate::sandbox::role::role_of;
 

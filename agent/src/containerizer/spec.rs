@@ -7,10 +7,9 @@ use std::sync::Arc;
 use meros_plugin_api::container_runtime::ExecCommand;
 use meros_proto::{containers::Limits, ids::ContainerId, resources::Ranges, v1};
 
+use crate::additions::{AddedFile, Mount};
 use crate::networks::Applicant;
-use crate::prepare::AddedFile;
 use crate::sandbox::volumes::VolumeLink;
-use crate::volumes::Mount;
 
 /// What to run.
 #[derive(Debug, Clone)]

@@ -9,13 +9,14 @@ use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
 use super::environment::{self, LaunchContext};
-use super::id::executor_of;
-use super::{limits, names};
-use crate::config::{LaunchSettings, Overhead};
+use super::limits;
 use crate::containerizer::{LaunchSpec, Nesting};
+use crate::executor::settings::{LaunchSettings, Overhead};
+use crate::executor_id::executor_of;
 use crate::host::Host;
 use crate::networks::Applicant;
-use crate::sandbox::{image_volumes, paths, volumes};
+use crate::sandbox::{paths, volumes};
+use crate::{image_volumes, names};
 
 /// What the containerizer needs to know to start a task: a command by itself, or one in the container of
 /// a default executor.

@@ -7,13 +7,13 @@ use meros_proto::resources::ReservationFormat;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
-use super::{command, environment, launch, names};
-use crate::config::LaunchSettings;
+use super::{command, environment, launch};
+use crate::additions::{AddedFile, Mount};
 use crate::containerizer::lay_out;
+use crate::executor::settings::LaunchSettings;
 use crate::host::Host;
-use crate::prepare::AddedFile;
+use crate::names;
 use crate::sandbox::volumes::VolumeLink;
-use crate::volumes::Mount;
 
 /// Makes a task's sandbox, and describes its container. Blocks on the disk and on the name service.
 ///

@@ -8,8 +8,8 @@ use meros_proto::ids::{AgentId, ExecutorId, FrameworkId};
 use meros_proto::resources::Resources;
 use meros_proto::{spans, v1};
 
-use crate::config::LaunchSettings;
 use crate::containerizer::LaunchSpec;
+use crate::executor::settings::LaunchSettings;
 use crate::host::Host;
 
 /// Where commands are looked for when nothing else is said, as Mesos's agents have it.

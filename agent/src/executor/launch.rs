@@ -15,10 +15,11 @@ use meros_proto::wire::{self, DecodeError, Encoding};
 use meros_proto::{spans, v1};
 
 use super::environment::{self, LaunchContext};
-use super::{limits, names};
-use crate::config::LaunchSettings;
+use super::limits;
 use crate::containerizer::{LaunchSpec, Nesting, Privileges};
+use crate::executor::settings::LaunchSettings;
 use crate::host::Host;
+use crate::names;
 use crate::networks::Applicant;
 use crate::sandbox::access::{TaskAccess, Way};
 use crate::sandbox::{paths, volumes};

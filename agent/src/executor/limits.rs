@@ -9,7 +9,7 @@ use meros_proto::resources::{Resources, Scalar};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
-use crate::config::Overhead;
+use crate::executor::settings::Overhead;
 
 /// `resources` include those of `tasks`. A task without a limit counts with its request.
 pub(crate) fn of_executor(

@@ -4,15 +4,14 @@
 //! built-in one starts. Others are started by [`launch`]; a custom one
 //! then calls the agent (`api/executor.rs`) and hears [`events`] over one of the [`streams`],
 //! at the agent's port or a unix [`socket`]. The tasks of
-//! the default one are commands in a container inside its own. All have [`limits`], and find others by [`names`].
+//! the default one are commands in a container inside its own. All have [`limits`].
 
-pub(crate) mod id;
+pub(crate) mod settings;
 
 pub(crate) mod command;
 pub(crate) mod container;
 pub(crate) mod environment;
 pub(crate) mod limits;
-pub(crate) mod names;
 
 pub(crate) mod launch;
 

@@ -18,8 +18,8 @@ use tracing::warn;
 
 use super::output::{self, Sink};
 use super::{command, exec, port::Port};
-use crate::config::LaunchSettings;
 use crate::containerizer::{ContainerEvent, Containerizer, Found, WaitStatus};
+use crate::executor::settings::LaunchSettings;
 use crate::host::Host;
 use crate::runtimes::Runtimes;
 

@@ -11,9 +11,9 @@ use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
 use super::output::Sink;
-use crate::config::LaunchSettings;
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::executor::command::launch_spec;
+use crate::executor::settings::LaunchSettings;
 use crate::host::Host;
 
 /// What the name of each of these containers begins with, and of no other.

@@ -16,7 +16,7 @@ use meros_usage_link::Policy;
 
 use super::host;
 use super::state::MIB;
-use crate::executor::id::executor_of;
+use crate::executor_id::executor_of;
 
 /// A task's limit is this far above its request without its asking, for its executor.
 const ALLOWANCE_MIB: f64 = 32.0;

@@ -26,9 +26,9 @@ use super::consumers::{self, Consumer};
 use super::host;
 use super::places::{DaemonPaths, Place, Places, requested_disk, task_limit};
 use super::state::{Counted, Limits, MIB, bytes, mib};
-use super::walk::Walk;
 use crate::mailbox::Mailbox;
 use crate::sandbox::look::{aside, view};
+use crate::sandbox::walk::Walk;
 use crate::sandbox::{paths, quota, sizes};
 
 /// The entries of one tree that are read in one count.

@@ -10,7 +10,7 @@ use meros_agent_core::limits::disk::{Disk, Size};
 use meros_agent_core::limits::processes::Supply;
 use meros_proto::ids::ContainerId;
 
-use crate::usage::number;
+use crate::kernel_text::number;
 
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// The length of the id by which Docker names a container's cgroup.

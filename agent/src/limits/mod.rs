@@ -12,7 +12,6 @@ mod state;
 
 mod disk;
 mod places;
-mod walk;
 
 mod host;
 mod pressure;
@@ -27,4 +26,3 @@ pub(crate) use disk::DiskWatch;
 pub(crate) use places::Places;
 pub(crate) use pressure::watch_pressure;
 pub(crate) use state::Limits;
-pub(crate) use walk::Walk;

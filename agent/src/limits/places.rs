@@ -17,8 +17,8 @@ use meros_usage_link::Policy;
 use super::consumers::{Consumer, namespace_of};
 use super::host;
 use super::state::bytes;
+use crate::image_volumes::ImageVolumes;
 use crate::runtimes::Runtimes;
-use crate::sandbox::image_volumes::ImageVolumes;
 use crate::sandbox::{paths, volumes};
 use crate::volumes::{StoredVolume, Volumes};
 

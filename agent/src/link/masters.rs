@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::Registration;
+use crate::registration::Registration;
 
 /// The masters that an agent can go to, and whose turn it is.
 #[derive(Debug, Default)]

@@ -19,7 +19,6 @@ use std::sync::Arc;
 
 use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
-use meros_proto::ids::AgentId;
 use meros_proto::link;
 use meros_proto::versions::FETCH_AHEAD;
 use meros_runtime::tls::enrol::REVOKED;
@@ -32,10 +31,12 @@ use crate::fetch_ahead::FetchAhead;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
 use crate::prepare::secrets::SecretClient;
+use crate::registration::Registration;
+use session::{Ended, NotOpened, Session};
+
 pub use backoff::Backoff;
 pub(crate) use dial::Dialling;
 pub use masters::Masters;
-use session::{Ended, NotOpened, Session};
 
 /// Messages that may wait for the stream: one in flight a task, and pongs. When there are more the
 /// stream is stuck, and is given up.
@@ -52,15 +53,6 @@ pub(crate) enum Order {
     Fetched(link::Fetched),
     /// Ask for a secret, over any stream.
     Secret(link::SecretRequest),
-}
-
-/// The master that has taken the agent in, and under which id.
-#[derive(Debug, Clone)]
-pub(crate) struct Registration {
-    pub(crate) master: String,
-    pub(crate) agent: AgentId,
-    /// The link's connection.
-    pub(crate) channel: tonic::transport::Channel,
 }
 
 /// The way to the link. Never blocks.

@@ -17,11 +17,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
-use super::{Dialling, Masters, Order, Registration, translate};
+use super::{Dialling, Masters, Order, translate};
 use crate::fetch_ahead::FetchAhead;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
 use crate::prepare::secrets::SecretClient;
+use crate::registration::Registration;
 
 /// A master that takes longer is tried again later; looking its name up counts.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);

@@ -84,7 +84,7 @@ impl Applicant {
     ///
     /// # Errors
     /// For the user.
-    pub(super) fn member(
+    pub(crate) fn member(
         &self,
         wish: Wish,
         host_has: impl Fn(&str) -> bool,

@@ -1,7 +1,7 @@
 //! This host's part of the cluster's networks: addresses for its containers, and their rules in the kernel.
 //!
 //! Start at [`Networks`], which both runtimes ask to admit an [`Applicant`]. The `ledger` decides, the `applier` takes
-//! each batch of its decisions to the `journal`, the leader's `stream` and the kernel. `daemon` adapts that to Docker.
+//! each batch of its decisions to the `journal`, the leader's `stream` and the kernel.
 //! While there is an `obstacle`, frameworks start members on other agents.
 //! The DNS `fallback` reads the journal when the agent has ended.
 //!
@@ -22,17 +22,15 @@ mod ledger;
 mod obstacle;
 mod stream;
 
-mod daemon;
 mod fallback;
 
 pub use applicant::Applicant;
 pub(crate) use applicant::Wish;
 pub use claim::HostReport;
-pub(crate) use daemon::DaemonNetworks;
 pub use fallback::run_dns_fallback;
 pub use flags::Flags;
 pub use handle::Networks;
-pub(crate) use handle::{Attachment, JOURNAL, Opened};
+pub(crate) use handle::{Attachment, JOURNAL, Opened, Place};
 pub use meros_agent_services::FALLBACK_VERB;
 pub use shared::SharedNetworks;
 pub(crate) use stream::Leader;

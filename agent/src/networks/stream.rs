@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Status};
 
-use crate::link::Registration;
+use crate::registration::Registration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The leader sends something every 10 s. That another one leads, the agent's link finds out sooner.

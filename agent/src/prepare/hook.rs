@@ -12,7 +12,7 @@ use meros_proto::wire::{self, Encoding};
 use meros_secrets::places::{self, Found, Place};
 use tokio_util::sync::CancellationToken;
 
-use super::additions::Additions;
+use crate::additions::Additions;
 use crate::containerizer::LaunchSpec;
 
 /// A container to prepare.

@@ -1,9 +1,8 @@
 //! Prepares what a container needs beside its runtime, before either runtime is asked for it, and releases it.
 //!
 //! Start at [`Preparer`], which takes each container through a list of [`hook`]s. What they return are
-//! [`additions`] to the container's description, so a hook knows no runtime. Unlike isolators, hooks may wait.
+//! [`crate::additions`] to the container's description, so a hook knows no runtime. Unlike isolators, hooks may wait.
 
-mod additions;
 mod hook;
 mod plugins;
 mod preparer;
@@ -11,7 +10,6 @@ pub(crate) mod secrets;
 mod uris;
 mod volumes;
 
-pub(crate) use additions::{AddedFile, AllAdditions};
 pub(crate) use hook::{Hook, Job};
 pub(crate) use plugins::TaskPlugins;
 pub(crate) use preparer::{Preparations, Preparer};

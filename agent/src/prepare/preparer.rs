@@ -14,8 +14,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::additions::{Additions, AllAdditions};
 use super::hook::{Hook, Job};
+use crate::additions::{Additions, AllAdditions};
 
 const RELEASE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 

@@ -3,8 +3,8 @@
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use super::additions::Additions;
 use super::hook::{Hook, Job};
+use crate::additions::Additions;
 use crate::fetcher::Fetches;
 
 impl Hook for Fetches {

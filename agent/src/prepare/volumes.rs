@@ -7,8 +7,8 @@ use futures_util::future::BoxFuture;
 use meros_proto::ids::ContainerId;
 use tokio_util::sync::CancellationToken;
 
-use super::additions::Additions;
 use super::hook::{Hook, Job};
+use crate::additions::Additions;
 use crate::volumes::Volumes;
 
 impl Hook for Arc<Volumes> {

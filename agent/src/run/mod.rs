@@ -35,10 +35,12 @@ use self::upkeep::Upkeep;
 use crate::api::tokenless::Tokenless;
 use crate::api::{Api, ContainerAccess};
 use crate::api_containers::ApiContainers;
-use crate::config::{Config, LaunchSettings, OnShutdown, Recover};
+use crate::config::{Config, OnShutdown, Recover};
 use crate::containerizer::{Containerizer, ContainerizerConfig, Privileges};
+use crate::dispatch::{Router, Standby, start_runtimes};
 use crate::effects::{self, Performer};
 use crate::error::RunError;
+use crate::executor::settings::LaunchSettings;
 use crate::executor::streams::Streams;
 use crate::fetch_ahead::FetchAhead;
 use crate::fetcher::Fetches;
@@ -49,7 +51,6 @@ use crate::log::AgentLog;
 use crate::networks::{Leader, Networks};
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
 use crate::prepare::{Hook, Preparer, TaskPlugins};
-use crate::runtimes::{Router, Runtimes, Standby};
 use crate::usage::{self, Meter, Source};
 use crate::volumes::{Drivers, Volumes};
 use crate::{background, describe, oversubscription, random, reconfigure, simulate, work_dir};
@@ -201,7 +202,7 @@ async fn run_role(
         networks: networks.clone().map(|it| it as _),
     };
     let factories = &plugins.container_runtimes;
-    let started = Runtimes::start(factories, &agent, (&host, &settings), &tell);
+    let started = start_runtimes(factories, &agent, (&host, &settings), &tell);
     let (runtimes, drivers) = match started {
         Ok(started) => started,
         Err(error) => {

@@ -15,9 +15,9 @@ use meros_proto::versions::{RUNTIME_FEATURE_CHARS_MAX, RUNTIME_PREFIX};
 use super::runs_images;
 use crate::config::{Config, Recover};
 use crate::containerizer::{self, Containerizer, Privileges};
+use crate::dispatch::Expected;
 use crate::error::RunError;
 use crate::host::Host;
-use crate::runtimes::Expected;
 use crate::sandbox::volumes;
 use crate::{effects, health, random};
 

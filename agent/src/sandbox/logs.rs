@@ -18,7 +18,7 @@ use tracing::debug;
 
 use super::look::{aside, view};
 use super::paths;
-use crate::executor::id::executor_of;
+use crate::executor_id::executor_of;
 use crate::mailbox::Mailbox;
 
 /// A task that has filled one file may soon fill the next.

@@ -7,7 +7,6 @@
 //! makes in a sandbox it makes through [`directory`], since a task may have put links there.
 
 pub mod gc;
-pub(crate) mod image_volumes;
 pub mod logs;
 pub mod paths;
 pub mod place;
@@ -19,3 +18,4 @@ pub mod volumes;
 pub(crate) mod access;
 pub(crate) mod directory;
 pub(crate) mod look;
+pub(crate) mod walk;

@@ -12,7 +12,7 @@ use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 
 use super::paths;
 use super::place::Place;
-use crate::executor::id::executor_of;
+use crate::executor_id::executor_of;
 
 const ATTRIBUTE: &str = "user.meros.role";
 /// More than the name of a namespace, which is all that is stored.

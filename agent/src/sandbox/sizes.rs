@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use meros_runtime::sync::lock;
 
-use crate::limits::Walk;
+use crate::sandbox::walk::Walk;
 
 /// A count is good for so long (Mesos: `--container_disk_watch_interval`).
 const GOOD_FOR: Duration = Duration::from_secs(15);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use meros_agent_core::input::Found;
 use meros_agent_core::task::{TaskKey, TaskSpec};
 use meros_agent_core::{Agent, Record};
@@ -12,11 +13,9 @@ use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 use meros_runtime::clock::Clock;
 
-use bytes::Bytes;
-
 use super::containers::Containers;
-use super::herd::Member;
 use super::terms::Terms;
+use crate::mailbox::Member;
 
 /// A task that was started and has not ended.
 struct Left {

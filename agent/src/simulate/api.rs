@@ -9,10 +9,9 @@ use meros_agent_core::Input;
 use meros_runtime::http::percent_decoded;
 use meros_runtime::inbox::Inbox;
 
-use super::herd::Member;
 use crate::api::{Answer, Answers, Api, Request};
 use crate::host::Host;
-use crate::mailbox::Mailbox;
+use crate::mailbox::{Mailbox, Member};
 
 /// The herd's HTTP side.
 pub(super) struct HerdApi {

@@ -4,9 +4,9 @@ use meros_agent_core::effect::{Effect, Level};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
-use super::herd::Member;
 use super::pretend;
 use crate::link::{LinkHandle, Order};
+use crate::mailbox::Member;
 
 /// What effects are carried out with.
 pub(super) struct Performer {

@@ -9,21 +9,7 @@ use meros_agent_core::{Agent, Effect, Input, Record};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::time::{Mono, Now};
 
-/// One of the herd, counted from 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Member(pub(crate) u32);
-
-impl Member {
-    /// Its place in a list of all members.
-    pub(crate) fn index(self) -> usize {
-        self.0 as usize
-    }
-
-    /// As it is called outside, where counting begins with 1.
-    pub(crate) fn number(self) -> u32 {
-        self.0 + 1
-    }
-}
+use crate::mailbox::Member;
 
 /// All agents of the process.
 #[derive(Debug)]

@@ -13,8 +13,8 @@ use meros_runtime::log_file::{LogFile, OpenError, Room};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::herd::Member;
 use super::record::HerdRecord;
+use crate::mailbox::Member;
 
 /// What the log's header says that it is.
 const NAME: &str = "simulated agents";

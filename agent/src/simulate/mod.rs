@@ -21,7 +21,6 @@ mod record;
 mod adopt;
 mod containers;
 mod pretend;
-mod usage;
 
 mod api;
 mod effects;
@@ -29,6 +28,4 @@ mod effects;
 pub use flags::Flags;
 pub use terms::{Simulation, Terms};
 
-pub(crate) use herd::Member;
 pub(crate) use run::run;
-pub(crate) use usage::samples;

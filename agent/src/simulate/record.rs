@@ -3,7 +3,7 @@
 use meros_agent_core::Record;
 use meros_proto::record::{BadRecord, Record as OnDisk, RecordKind};
 
-use super::herd::Member;
+use crate::mailbox::Member;
 
 /// One line of the herd's log.
 #[derive(Debug, Clone, PartialEq)]

@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Instant;
 
 use super::meter::Reading;
+use crate::kernel_text::number;
 
 /// `USER_HZ`.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -21,12 +22,6 @@ fn parse(stat: &str, meminfo: &str) -> Option<Reading> {
         cpu_secs: ticks? as f64 / TICKS_PER_SECOND,
         memory_bytes: total?.saturating_sub(available?) << 10,
     })
-}
-
-/// A number in the line whose first word is `name`.
-pub(crate) fn number(text: &str, name: &str, position: usize) -> Option<u64> {
-    let numbers = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
-    numbers.split_whitespace().nth(position)?.parse().ok()
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 //! Start at [`report`]. The [`Meter`] reads the statistics that `/monitor/statistics` also shows.
 
 mod meter;
+mod simulated;
 mod stream;
 
 mod host;
 mod working_set;
 
-pub(crate) use host::number;
 pub(crate) use meter::Meter;
 pub(crate) use stream::{Source, report};

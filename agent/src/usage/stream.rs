@@ -11,12 +11,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 use tracing::debug;
 
-use super::Meter;
+use super::{Meter, simulated};
 use crate::limits::Limits;
-use crate::link::Registration;
 use crate::mailbox::Mailbox;
+use crate::registration::Registration;
 use crate::sandbox::look;
-use crate::simulate;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -120,7 +119,7 @@ async fn keep_sampling(
         room.send(match source {
             // Boxed, so that it takes no memory in each simulated agent.
             Source::Measured(meter) => Box::pin(meter.sample(Arc::new(view), salt)).await,
-            Source::Simulated => simulate::samples(&view, salt),
+            Source::Simulated => simulated::samples(&view, salt),
         });
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use meros_proto::v1::ResourceStatistics;
 
-use super::host::number;
+use crate::kernel_text::number;
 
 /// In bytes. Without a memory cgroup, the resident memory of the container's processes. Blocks.
 pub(super) fn of(usage: &ResourceStatistics, pid: u32) -> Option<u64> {

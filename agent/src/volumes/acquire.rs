@@ -12,10 +12,11 @@ use meros_volumes::{Reference, Storage};
 use tokio_util::sync::CancellationToken;
 
 use super::drivers::{Creation, Scope};
-use super::folder::{Mount, Name, Record};
+use super::folder::{Name, Record};
 use super::owners::{self, Shift};
 use super::state::{Opened, Slot, Volumes};
 use super::writers::writer_of;
+use crate::additions::Mount;
 use crate::containerizer::LaunchSpec;
 
 /// One of a container's volumes.

@@ -17,13 +17,14 @@ use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use meros_images::tree;
-use meros_plugin_api::container_runtime::{PersistentVolume, VolumeKind};
 use meros_proto::ids::ContainerId;
 use meros_runtime::sync::lock;
 use meros_runtime::{private, whole_file};
 use meros_volume_link as link;
 use meros_volumes::Volume;
 use serde::{Deserialize, Serialize};
+
+use crate::additions::Mount;
 
 const RECORD: &str = "volume.json";
 const RETIRED_RECORD: &str = "moved.json";
@@ -57,36 +58,6 @@ pub(super) struct Record {
     /// It is in the trash.
     #[serde(skip)]
     pub(super) is_retired: bool,
-}
-
-/// A volume as a container gets it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Mount {
-    pub(super) volume: Name,
-    pub(crate) source: PathBuf,
-    /// Relative to the sandbox, or absolute.
-    pub(crate) container_path: String,
-    pub(crate) read_only: bool,
-    /// The task has chosen `source`.
-    pub(crate) is_host_path: bool,
-    /// `source` may have yet to appear. Then: whether it gets the image's files.
-    pub(crate) seed: Option<bool>,
-    /// Absent if it is read-only, and in the records of release 0.3.0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) writer: Option<meros_volumes::Writer>,
-}
-
-impl Mount {
-    /// For another runtime than the built-in one.
-    pub(crate) fn into_volume(self) -> PersistentVolume {
-        let kind = match self.seed {
-            Some(copies) => VolumeKind::New { copies },
-            None if self.is_host_path => VolumeKind::HostPath,
-            None => VolumeKind::Cluster,
-        };
-        let (container_path, read_only) = (self.container_path.into(), self.read_only);
-        PersistentVolume { directory: self.source, container_path, read_only, kind }
-    }
 }
 
 impl Record {

@@ -23,7 +23,7 @@ use tracing::warn;
 
 use super::folder::Name;
 use super::state::Volumes;
-use crate::link::Registration;
+use crate::registration::Registration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a call is repeated while no master leads.

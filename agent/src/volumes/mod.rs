@@ -31,7 +31,7 @@ mod writers;
 
 pub(crate) use acquire::granted_namespace;
 pub(crate) use archives::Way;
-pub(crate) use folder::{Mount, kept_in};
+pub(crate) use folder::kept_in;
 pub(crate) use moves::{MOVE_MEDIA_TYPE, TICKET_HEADER};
 pub(crate) use state::{Drivers, Volumes};
 pub(crate) use stored::StoredVolume;

@@ -10,8 +10,9 @@ use meros_proto::ids::ContainerId;
 use meros_runtime::sync::lock;
 use tokio::sync::{Notify, OwnedMutexGuard, SetOnce};
 
-use super::folder::{Folder, Mount, Name, Record};
+use super::folder::{Folder, Name, Record};
 use super::leader::{Leader, Session};
+use crate::additions::Mount;
 use crate::limits::{Arrival, Limits};
 use crate::runtimes::Runtimes;
 

@@ -21,9 +21,10 @@ use tonic::{Code, Response};
 use tracing::debug;
 
 use super::databases::find_database;
-use super::folder::{Mount, Name};
+use super::folder::Name;
 use super::leader::name_of;
 use super::state::Volumes;
+use crate::additions::Mount;
 use crate::containerizer::LaunchSpec;
 
 /// A framework may hear of a writer's end, and launch its successor, before that writer is released.

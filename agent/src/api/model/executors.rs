@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{resources_object, task_object};
 use crate::api::viewer::Viewer;
-use crate::executor::id::executor_of;
+use crate::executor_id::executor_of;
 use crate::host::Host;
 use crate::sandbox::paths;
 

@@ -12,7 +12,7 @@ use meros_proto::ids::ContainerId;
 
 use super::isolator::{Container, Isolator, Plan, c_text};
 use crate::containerizer::request::Network;
-use crate::executor::names::search_domains_in;
+use crate::names::search_domains_in;
 
 const FILES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
 /// The servers behind systemd's resolver on the host's loopback.

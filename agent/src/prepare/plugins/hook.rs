@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::records::{Record, Records};
-use crate::prepare::additions::{AddedFile, Additions, Text};
+use crate::additions::{AddedFile, Additions, Text};
 use crate::prepare::hook::{Hook, Job};
 
 /// A plugin that has yet to release so many tasks gets no new ones.

@@ -9,7 +9,7 @@ use meros_proto::ids::ContainerId;
 use meros_runtime::{private, whole_file};
 use serde::{Deserialize, Serialize};
 
-use crate::prepare::additions::Text;
+use crate::additions::Text;
 
 #[derive(Debug, Clone)]
 pub(super) struct Records(pub(super) PathBuf);

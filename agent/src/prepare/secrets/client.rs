@@ -10,8 +10,8 @@ use meros_proto::link::{SecretAnswer, SecretRequest};
 use meros_runtime::sync::lock;
 use tokio::sync::{OnceCell, Semaphore, oneshot};
 
+use crate::additions::SecretId;
 use crate::link::{LinkHandle, Order};
-use crate::prepare::additions::SecretId;
 
 /// Tasks that start within this time of each other share a request.
 const CACHE_TIME: Duration = Duration::from_secs(10);

@@ -13,7 +13,7 @@ use meros_runtime::private;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
-use crate::prepare::additions::{SecretId, Text};
+use crate::additions::{SecretId, Text};
 
 const STATE: &str = "state-v1.json";
 const TMPFS_MAGIC: u32 = 0x0102_1994;

@@ -19,8 +19,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::client::SecretClient;
 use super::folder::{Access, Folder, Followed, State};
 use super::follow::Follower;
+use crate::additions::{AddedFile, Additions, SecretId, Text};
 use crate::containerizer::{Containerizer, LaunchSpec};
-use crate::prepare::additions::{AddedFile, Additions, SecretId, Text};
 use crate::prepare::hook::{Hook, Job, Target};
 use crate::runtimes::Runtimes;
 

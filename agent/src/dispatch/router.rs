@@ -9,12 +9,11 @@ use meros_agent_core::effect::{Launch, LaunchExecutor, UpdateExecutor};
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 
-use super::Runtimes;
-use super::driver::Order;
-use crate::config::LaunchSettings;
 use crate::containerizer::Containerizer;
+use crate::executor::settings::LaunchSettings;
 use crate::executor::{command, environment, launch, limits};
 use crate::host::Host;
+use crate::runtimes::{Order, Runtimes};
 
 /// The containers that an earlier agent left to each runtime beside the built-in one.
 pub(crate) type Expected = HashMap<RuntimeKind, Vec<ContainerId>>;

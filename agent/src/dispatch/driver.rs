@@ -2,43 +2,20 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use meros_agent_core::Input;
-use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_agent_core::input::ContainerEvent;
-use meros_plugin_api::container_runtime::{AtShutdown, ContainerLaunch, ContainerRuntime};
-use meros_proto::containers::Limits;
+use meros_plugin_api::container_runtime::{ContainerLaunch, ContainerRuntime};
 use meros_proto::ids::ContainerId;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::{Expected, events};
-use crate::config::LaunchSettings;
 use crate::executor::container;
+use crate::executor::settings::LaunchSettings;
 use crate::host::Host;
-
-/// What a runtime is to do.
-#[derive(Debug)]
-pub(super) enum Order {
-    Launch(Box<Launch>),
-    /// With what it authenticates with.
-    LaunchExecutor(Box<LaunchExecutor>, Option<String>),
-    Update {
-        container: ContainerId,
-        limits: Limits,
-    },
-    Kill {
-        container: ContainerId,
-        grace: Duration,
-    },
-    Forget(ContainerId),
-    ShutDown {
-        containers: AtShutdown,
-        done: oneshot::Sender<()>,
-    },
-}
+use crate::runtimes::Order;
 
 /// Drives one runtime.
 #[derive(Debug)]

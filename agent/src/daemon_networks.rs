@@ -17,9 +17,9 @@ use meros_proto::v1::container_info::docker_info::Network;
 use meros_runtime::sync::lock;
 use tokio::task::spawn_blocking;
 
-use super::handle::{Networks, Place};
 use crate::containerizer::{InitProgram, LaunchSpec, default_hostname, wish_of};
-use crate::executor::names::add_resolver;
+use crate::names::add_resolver;
+use crate::networks::{Networks, Place, Wish};
 use crate::transfer::Process;
 
 /// Options that only a network of the daemon can have.
@@ -79,7 +79,7 @@ impl DaemonNetworks {
         };
         let has = |name: &str| of_daemon.iter().any(|it| it == name);
         let names = Vec::from_iter(info.network_infos.iter().filter_map(|it| it.name.clone()));
-        let only_names = super::Wish { networks: names, ..super::Wish::default() };
+        let only_names = Wish { networks: names, ..Wish::default() };
         // The daemon takes ports and options that we don't.
         if applicant.member(only_names, has)?.is_none() {
             return Ok(false);

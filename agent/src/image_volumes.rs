@@ -22,10 +22,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, warn};
 
-use super::look::aside;
-use super::paths;
 use crate::containerizer::LaunchSpec;
 use crate::runtimes::Runtimes;
+use crate::sandbox::look::aside;
+use crate::sandbox::paths;
 use crate::work_dir;
 
 /// How long a folder waits for its next container.

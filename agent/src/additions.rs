@@ -5,31 +5,30 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use meros_plugin_api::container_runtime::{PersistentVolume, VolumeKind};
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_runtime::sync::lock;
 use meros_secrets::places;
 use serde::{Deserialize, Serialize};
 
-use crate::volumes::Mount;
-
 /// Those of one container.
 #[derive(Debug, Default)]
 pub(crate) struct Additions {
-    pub(super) files: Vec<AddedFile>,
-    pub(super) mounts: Vec<Mount>,
+    pub(crate) files: Vec<AddedFile>,
+    pub(crate) mounts: Vec<Mount>,
     /// For variables and pulls.
-    pub(super) values: Vec<(SecretId, Text)>,
+    pub(crate) values: Vec<(SecretId, Text)>,
     /// Those of plugins.
-    pub(super) variables: BTreeMap<String, Text>,
+    pub(crate) variables: BTreeMap<String, Text>,
 }
 
 /// The name and the key of a reference.
-pub(super) type SecretId = (String, Option<String>);
+pub(crate) type SecretId = (String, Option<String>);
 
 /// A secret's value, which no debug output shows.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Text(pub(super) String);
+pub(crate) struct Text(pub(crate) String);
 
 impl fmt::Debug for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -102,16 +101,47 @@ impl AllAdditions {
         lock(&self.0).get(container).cloned().unwrap_or_default()
     }
 
-    pub(super) fn has(&self, container: &ContainerId) -> bool {
+    pub(crate) fn has(&self, container: &ContainerId) -> bool {
         lock(&self.0).contains_key(container)
     }
 
-    pub(super) fn set(&self, container: ContainerId, additions: Additions) {
+    pub(crate) fn set(&self, container: ContainerId, additions: Additions) {
         lock(&self.0).insert(container, Arc::new(additions));
     }
 
     /// Whether it had any.
-    pub(super) fn remove(&self, container: &ContainerId) -> bool {
+    pub(crate) fn remove(&self, container: &ContainerId) -> bool {
         lock(&self.0).remove(container).is_some()
+    }
+}
+
+/// A volume as a container gets it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Mount {
+    /// Its namespace and name.
+    pub(crate) volume: (String, String),
+    pub(crate) source: PathBuf,
+    /// Relative to the sandbox, or absolute.
+    pub(crate) container_path: String,
+    pub(crate) read_only: bool,
+    /// The task has chosen `source`.
+    pub(crate) is_host_path: bool,
+    /// `source` may have yet to appear. Then: whether it gets the image's files.
+    pub(crate) seed: Option<bool>,
+    /// Absent if it is read-only, and in the records of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) writer: Option<meros_volumes::Writer>,
+}
+
+impl Mount {
+    /// For another runtime than the built-in one.
+    pub(crate) fn into_volume(self) -> PersistentVolume {
+        let kind = match self.seed {
+            Some(copies) => VolumeKind::New { copies },
+            None if self.is_host_path => VolumeKind::HostPath,
+            None => VolumeKind::Cluster,
+        };
+        let (container_path, read_only) = (self.container_path.into(), self.read_only);
+        PersistentVolume { directory: self.source, container_path, read_only, kind }
     }
 }

@@ -35,7 +35,7 @@ impl Walk {
         self.tree.is_finished().then(|| std::mem::take(self).sum)
     }
 
-    pub(super) fn is_unfinished(&self) -> bool {
+    pub(crate) fn is_unfinished(&self) -> bool {
         !self.tree.is_finished()
     }
 }
