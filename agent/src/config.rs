@@ -22,7 +22,7 @@ use crate::flag_value::{bad, span, value_or_file};
 use crate::flags::Flags;
 use crate::image_volumes::ImageVolumes;
 use crate::limits::Limits;
-use crate::simulate::Simulation;
+use crate::simulation::terms::Simulation;
 
 pub use meros_agent_services::Resolver;
 

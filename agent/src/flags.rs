@@ -201,7 +201,7 @@ pub struct Flags {
 
     /// Hollow agents.
     #[command(flatten)]
-    pub simulate: crate::simulate::Flags,
+    pub simulate: crate::simulation::flags::Flags,
 }
 
 /// What is done with the tasks of an earlier agent.

@@ -39,6 +39,7 @@ pub mod launcher;
 mod limits;
 mod runtimes;
 pub mod sandbox;
+mod task_commands;
 mod transfer;
 mod tree_walk;
 mod usage;
@@ -55,6 +56,7 @@ mod prepare;
 pub mod resources;
 
 pub mod simulate;
+mod simulation;
 
 mod api;
 

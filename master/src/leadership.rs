@@ -181,7 +181,7 @@ fn start_features(
     let gateways = Gateways::new(Arc::clone(&secrets), term.connections.changes.clone());
     let source = ViewSource::new(term, Arc::clone(&gateways), runner.metrics());
     let (views, rendering) = Views::start(source)?;
-    Arc::clone(&gateways).start(term, endpoints.clone());
+    gateway::start(term, Arc::clone(&gateways), endpoints.clone());
     let api = Arc::new(Api {
         term: Arc::clone(term),
         subscriptions: Subscriptions::default(),

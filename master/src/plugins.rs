@@ -2,8 +2,9 @@
 
 use http::StatusCode;
 use meros_access::{Guard, not_authorized};
+use meros_master_term::jsonp::json;
 use meros_master_term::request::{self, Request, is_read};
-use meros_master_term::respond::{self, json};
+use meros_master_term::respond;
 use meros_plugin_api::authz::{Action, Object};
 use meros_plugin_host::Host;
 use warp::Filter;

@@ -16,12 +16,14 @@ use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::output::{self, Sink};
-use super::{command, exec, port::Port};
+use super::command;
+use super::port::Port;
 use crate::containerizer::{ContainerEvent, Containerizer, Found, WaitStatus};
 use crate::executor::settings::LaunchSettings;
 use crate::host::Host;
 use crate::runtimes::Runtimes;
+use crate::task_commands::exec;
+use crate::task_commands::output::{self, Sink};
 
 /// Sends requests to a [`Checker`]. Clones lead to the same one.
 #[derive(Debug, Clone)]

@@ -10,11 +10,11 @@ use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
-use super::output::Sink;
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::executor::command::launch_spec;
 use crate::executor::settings::LaunchSettings;
 use crate::host::Host;
+use crate::task_commands::output::Sink;
 
 /// What the name of each of these containers begins with, and of no other.
 pub(super) const PREFIX: &str = "check-";

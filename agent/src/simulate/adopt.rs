@@ -14,8 +14,8 @@ use meros_proto::v1::TaskState;
 use meros_runtime::clock::Clock;
 
 use super::containers::Containers;
-use super::terms::Terms;
 use crate::mailbox::Member;
+use crate::simulation::terms::Terms;
 
 /// A task that was started and has not ended.
 struct Left {

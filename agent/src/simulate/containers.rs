@@ -12,8 +12,8 @@ use meros_proto::ids::ContainerId;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::terms::Terms;
 use crate::mailbox::Member;
+use crate::simulation::terms::Terms;
 
 const SIGTERM: i32 = 15;
 const SIGKILL: i32 = 9;

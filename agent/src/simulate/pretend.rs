@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::containers::Containers;
-use super::terms::Terms;
 use crate::mailbox::Member;
+use crate::simulation::terms::Terms;
 
 /// Orders that are taken in before the clock is looked at again.
 const BATCH: usize = 1_024;

@@ -31,7 +31,6 @@ use super::effects::{Ended, Performer};
 use super::herd::Herd;
 use super::log::HerdLog;
 use super::pretend;
-use super::terms::Simulation;
 use crate::api;
 use crate::background;
 use crate::config::{Config, OnShutdown};
@@ -43,6 +42,7 @@ use crate::host::Host;
 use crate::link::{Dialling, Link, LinkHandle, Masters};
 use crate::mailbox::{Mailbox, Member};
 use crate::random;
+use crate::simulation::terms::Simulation;
 use crate::usage::{self, Source};
 use crate::work_dir::IDENTITY;
 

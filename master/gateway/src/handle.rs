@@ -7,8 +7,6 @@ use meros_access::Guard;
 use meros_master_routing::view::{View, Viewer};
 use meros_master_routing::{Routing, Snapshot};
 use meros_master_secrets::Secrets;
-use meros_master_services::Hub;
-use meros_master_term::Term;
 use meros_objects::Key;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -17,10 +15,8 @@ use meros_runtime::clock::Clock;
 use meros_runtime::sync::lock;
 use meros_web::Changes;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
-use tokio::time::sleep;
 
-use super::{acme, certificates, routed_tasks, sources};
+use super::routed_tasks;
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -41,28 +37,6 @@ impl Gateways {
     pub fn new(secrets: Arc<Secrets>, pages: Changes) -> Arc<Self> {
         let (routing, changed, reported, replan, agents) = Default::default();
         Arc::new(Self { secrets, routing, changed, reported, replan, agents, pages })
-    }
-
-    /// Keeps it current while this master leads. Call it before the endpoint table's feed starts.
-    pub fn start(self: Arc<Self>, term: &Term, hub: Hub) {
-        let membership = term.masters.membership();
-        let derived = hub.next_derivation();
-        term.spawn(async move {
-            let objects = self.secrets.objects();
-            objects.until_supported().await;
-            // Otherwise gateways would lose what the last leader has sent them.
-            while objects.catch_up().await.is_err() {
-                sleep(RETRY_PAUSE).await;
-            }
-            let mut tasks = JoinSet::new();
-            tasks.spawn(sources::follow_masters(Arc::clone(&self), membership));
-            tasks.spawn(sources::follow_objects(Arc::clone(&self)));
-            tasks.spawn(sources::follow_endpoints(Arc::clone(&self), hub, derived));
-            tasks.spawn(certificates::follow(Arc::clone(&self)));
-            tasks.spawn(routed_tasks::distribute(Arc::clone(&self)));
-            tasks.spawn(acme::keep_certificates(self));
-            while tasks.join_next().await.is_some() {}
-        });
     }
 
     pub fn snapshot(&self) -> Snapshot {

@@ -10,6 +10,7 @@ mod handle;
 mod routed_tasks;
 mod service;
 mod sources;
+mod start;
 
 pub mod acme;
 pub mod certificates;
@@ -17,3 +18,4 @@ pub mod certificates;
 pub use handle::Gateways;
 pub use routed_tasks::RoutedTasksFeed;
 pub use service::service;
+pub use start::start;

@@ -2,8 +2,9 @@
 
 use http::StatusCode;
 use meros_access::{RIGHTS, Subject};
+use meros_master_term::jsonp::json;
 use meros_master_term::request::{Request, is_read};
-use meros_master_term::respond::{Rejection, json};
+use meros_master_term::respond::Rejection;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::spelling::suggestion;
 use serde_json::{Value, json};

@@ -8,9 +8,10 @@ use meros_master_core::registry::Activity;
 use meros_master_core::{
     AgentOrder, AgentView, Answer, DrainOrder, Input, RemainingTask, Snapshot,
 };
+use meros_master_term::jsonp::json;
 use meros_master_term::low_priority::run_at_low_priority;
 use meros_master_term::request::{Request, is_read};
-use meros_master_term::respond::{self, Rejection, json};
+use meros_master_term::respond::{self, Rejection};
 use meros_master_term::viewer::Viewer;
 use meros_proto::v1;
 use serde::Deserialize;

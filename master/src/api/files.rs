@@ -3,8 +3,9 @@
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use meros_access::{Guard, not_authorized};
+use meros_master_term::jsonp::json;
 use meros_master_term::request::{Request, is_read};
-use meros_master_term::respond::{self, json};
+use meros_master_term::respond;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::v1::master::call::{ListFiles, ReadFile};

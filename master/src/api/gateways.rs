@@ -6,8 +6,9 @@ use std::time::Duration;
 use http::StatusCode;
 use meros_master_routing::Routing;
 use meros_master_routing::view::View;
+use meros_master_term::jsonp::json;
 use meros_master_term::request::{Request, is_read};
-use meros_master_term::respond::{Rejection, json};
+use meros_master_term::respond::Rejection;
 use tokio::sync::Semaphore;
 use warp::reply::Response;
 

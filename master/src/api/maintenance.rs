@@ -11,6 +11,7 @@ use meros_access::not_authorized;
 use meros_master_core::registry::{MachineId, Unavailability, Window};
 use meros_master_core::{Answer, Input, InverseOfferAnswer, MaintenanceOrder, MaintenanceView};
 use meros_master_term::convert::{time_info, unavailability};
+use meros_master_term::jsonp;
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
@@ -30,11 +31,11 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request, route: Route) -
     let answered = match (route, &request.method) {
         (Route::MaintenanceSchedule, &(Method::GET | Method::HEAD)) => {
             let view = view(api, &request.caller, Action::GetMaintenanceSchedule).await;
-            view.map(|view| respond::json(&request, text(&schedule(&view))))
+            view.map(|view| jsonp::json(&request, text(&schedule(&view))))
         }
         (Route::MaintenanceStatus, &(Method::GET | Method::HEAD)) => {
             let view = view(api, &request.caller, Action::GetMaintenanceStatus).await;
-            view.map(|view| respond::json(&request, text(&status(&view))))
+            view.map(|view| jsonp::json(&request, text(&status(&view))))
         }
         (Route::MaintenanceSchedule, &Method::POST) => match read_schedule(&mut request).await {
             Ok((schedule, _room)) => Ok(update(api, &request.caller, schedule).await),

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_master_core::{Answer, Input};
+use meros_master_term::jsonp::json;
 use meros_master_term::low_priority::run_at_low_priority;
 use meros_master_term::request::{Request, is_read};
-use meros_master_term::respond::{Rejection, json};
+use meros_master_term::respond::Rejection;
 use meros_networks::leader::{Host, HostId, Leader};
 use meros_objects::Spec;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};

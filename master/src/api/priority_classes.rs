@@ -7,6 +7,7 @@ use meros_access::not_authorized;
 use meros_master_core::registry::PriorityClass;
 use meros_master_core::registry::ops::PriorityClassSet;
 use meros_master_core::{Answer, Input};
+use meros_master_term::jsonp;
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
@@ -83,5 +84,5 @@ async fn list(api: &Api, request: &Request) -> Response {
             || json!({"name": name, "priority": priority, "preempts": preempts, "roles": visible}),
         )
         });
-    respond::json(request, listed.collect::<Value>().to_string().into_bytes())
+    jsonp::json(request, listed.collect::<Value>().to_string().into_bytes())
 }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_master_services::EndpointViewer;
+use meros_master_term::jsonp::json;
 use meros_master_term::low_priority::run_at_low_priority;
 use meros_master_term::request::{Request, is_read};
-use meros_master_term::respond::{self, Rejection, json};
+use meros_master_term::respond::{self, Rejection};
 use meros_proto::services::Filter;
 use meros_proto::services::endpoint::Readiness;
 use meros_services::Entry;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use meros_master_core::allocator::{Obstacle, RoleExplanation, SubscriptionState};
 use meros_master_core::{Answer, Explanation, Input};
+use meros_master_term::jsonp;
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_master_term::viewer::Viewer;
@@ -45,7 +46,7 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
             let mut json = render(&why, role);
             let visible = why_demand::visible_frameworks(api, &request.caller, &why).await;
             why_demand::add(&mut json, &why, role, &visible);
-            respond::json(&request, json.to_string().into_bytes())
+            jsonp::json(&request, json.to_string().into_bytes())
         }
         other => scheduler::respond_with(other),
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
-use meros_master_term::callers::{authenticate, is_known};
 use meros_master_term::deposed;
+use meros_master_term::known_agents::{authenticate, is_known};
 use meros_networks::leader::{Leader, Rejected, Stream};
 use meros_proto::networks::networks_server::{self, NetworksServer};
 use meros_proto::networks::{Report, Update};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_master_term::callers::is_known;
+use meros_master_term::known_agents::is_known;
 use meros_master_term::log::raft::Registry;
 use meros_master_term::objects::{ObjectError, Objects};
 use meros_networks::leader::{Host, HostId};

@@ -23,6 +23,8 @@ pub mod watchers;
 
 pub mod callers;
 pub mod convert;
+pub mod jsonp;
+pub mod known_agents;
 pub mod low_priority;
 pub mod request;
 pub mod respond;

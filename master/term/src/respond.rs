@@ -6,11 +6,9 @@ use bytes::Bytes;
 use futures_util::stream;
 use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, VARY};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
-use meros_runtime::http::{accepts_gzip, gzip, jsonp, media};
+use meros_runtime::http::{gzip, media};
 use warp::Reply;
 use warp::reply::Response;
-
-use crate::request::Request;
 
 /// Smaller bodies aren't compressed.
 const GZIP_BYTES_MIN: usize = 1024;
@@ -131,25 +129,6 @@ impl Rendered {
         } else {
             response
         }
-    }
-}
-
-/// JSON, or JSONP if the query has a callback.
-pub fn json(request: &Request, text: Vec<u8>) -> Response {
-    match request.query.filled("jsonp") {
-        Some(callback) => script(callback, &text),
-        None => Rendered::json(text, accepts_gzip(&request.headers)).into_response(),
-    }
-}
-
-pub fn script(callback: &str, json: &[u8]) -> Response {
-    match jsonp(callback, json) {
-        Some(script) => {
-            let response = body("text/javascript", Bytes::from(script));
-            let sniffed = http::header::X_CONTENT_TYPE_OPTIONS;
-            with_header(response, sniffed, HeaderValue::from_static("nosniff"))
-        }
-        None => text(StatusCode::BAD_REQUEST, "'jsonp' must be the name of a function"),
     }
 }
 

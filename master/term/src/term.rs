@@ -89,7 +89,7 @@ impl Term {
         confirmed.ok().and_then(Result::ok).ok_or_else(deposed)
     }
 
-    /// The connection of a call that may come from an agent. [`crate::callers::authenticate`] checks from which.
+    /// The connection of a call that may come from an agent. [`crate::known_agents::authenticate`] checks from which.
     pub fn admit_agent<'a>(&self, call: &'a Extensions) -> Result<&'a Connection, Status> {
         let connection = call.get().filter(|it| admits_agent(&self.guard, it));
         connection.ok_or_else(|| Status::permission_denied("not permitted to act as an agent"))

@@ -14,12 +14,11 @@ use meros_proto::ids::AgentId;
 use meros_runtime::sync::lock;
 use meros_usage_link::{AppKey, Traffic, task_key};
 use tokio::sync::watch;
-use tonic::service::Routes;
 
 use super::quotas::{Problem, Quotas, Samples};
 use super::rights::Rights;
+use super::stored;
 use super::watch::Watchers;
-use super::{sampling, stored};
 
 /// Samples count for two intervals and this long, which an agent may need for measuring.
 const SAMPLE_GRACE: Duration = Duration::from_secs(6);
@@ -134,16 +133,6 @@ impl Usage {
     pub(super) fn with_history<T>(&self, work: impl FnOnce(&mut History) -> T) -> T {
         work(lock(&self.history).get_or_insert_with(|| stored::load(&self.file)))
     }
-}
-
-/// Starts the rounds, and adds the services of `meros.usage.v1`.
-pub fn start(term: &Arc<Term>, usage: &Arc<Usage>, routes: Routes) -> Routes {
-    term.spawn(super::rounds::run(Arc::clone(term), Arc::clone(usage)));
-    let service = Service { term: Arc::clone(term), usage: Arc::clone(usage) };
-    routes
-        .add_service(sampling::server(service.clone()))
-        .add_service(super::watch::server(service.clone()))
-        .add_service(stored::server(service))
 }
 
 pub(super) fn app_from(key: AppKey) -> App {

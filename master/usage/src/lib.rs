@@ -9,6 +9,7 @@
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
 mod handle;
+mod start;
 
 mod events;
 mod quotas;
@@ -22,8 +23,9 @@ pub mod routes;
 mod stored;
 mod watch;
 
-pub use handle::{Usage, start};
+pub use handle::Usage;
 pub use query::Selection;
+pub use start::start;
 pub use stored::follow_leader;
 
 /// The gRPC service for agents.

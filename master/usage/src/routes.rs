@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use meros_master_core::{Answer, Input, Snapshot};
 use meros_master_term::Term;
+use meros_master_term::jsonp::json;
 use meros_master_term::low_priority::run_at_low_priority;
 use meros_master_term::request::{Request, is_read};
-use meros_master_term::respond::{Rejection, json};
+use meros_master_term::respond::Rejection;
 use meros_master_term::viewer::Viewer;
 use meros_master_usage_core::{Deployment, Metric};
 use meros_proto::task_state::holds_resources;

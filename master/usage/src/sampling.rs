@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
-use meros_master_term::callers::authenticate;
+use meros_master_term::known_agents::authenticate;
 use meros_master_term::metrics::Counter;
 use meros_master_usage_core::{AgentReport, Allocation, Sample};
 use meros_runtime::sync::lock;

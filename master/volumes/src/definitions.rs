@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Limited};
 use meros_master_term::Term;
-use meros_master_term::callers::is_known;
 use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_term::known_agents::is_known;
 use meros_master_term::own_calls::ask_as_master;
 use meros_objects::Key;
 use serde_json::Value;

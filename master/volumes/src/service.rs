@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt, stream};
 use meros_master_core::{Answer, Input};
 use meros_master_secrets::Secrets;
 use meros_master_term::Term;
-use meros_master_term::callers::{authenticate, is_known};
+use meros_master_term::known_agents::{authenticate, is_known};
 use meros_master_term::log::raft::Registry;
 use meros_master_term::objects::{ObjectError, Objects};
 use meros_objects::kinds::volume::{Home, Volume};

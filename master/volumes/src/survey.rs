@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use meros_master_core::{Answer, Input};
 use meros_master_term::Term;
-use meros_master_term::callers::is_known;
+use meros_master_term::known_agents::is_known;
 use meros_master_term::log::raft::Registry;
 use meros_master_term::objects::ObjectError;
 use meros_objects::{Key, Object};

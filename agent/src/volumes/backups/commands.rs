@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedMutexGuard;
 use tracing::warn;
 
-use crate::health::{answer_of_session, not_started, within};
+use crate::task_commands::exec::{answer_of_session, not_started, within};
 use crate::volumes::folder::Name;
 use crate::volumes::state::{Slot, Volumes};
 

@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 use http_body_util::{BodyExt, Limited};
 use meros_master_core::{AgentView, Answer, Input};
 use meros_master_term::Term;
-use meros_master_term::callers::is_known;
+use meros_master_term::known_agents::is_known;
 use meros_master_term::own_calls::post_to_agent;
 use meros_proto::ids::AgentId;
 use meros_restic::{Order, Repository, Work};

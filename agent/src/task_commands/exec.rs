@@ -16,7 +16,7 @@ use super::output::Tail;
 /// Runs the command to its end. When this is dropped, the command is ended.
 ///
 /// A daemon's trouble isn't the task's: `timeout` counts from the daemon's answer, and without one there is no result.
-pub(super) async fn run(
+pub(crate) async fn run(
     runtime: Arc<dyn ContainerRuntime>,
     container: ContainerId,
     command: ExecCommand,

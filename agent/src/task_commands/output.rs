@@ -20,21 +20,21 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// The last bytes of both streams.
 #[derive(Debug, Default)]
-pub(super) struct Tail(Vec<u8>);
+pub(crate) struct Tail(Vec<u8>);
 
 /// Where a command of the built-in runtime writes. The launcher opens it by its number, so it has to
 /// stay open until the command has ended.
 #[derive(Debug)]
-pub(super) struct Sink(OwnedFd);
+pub(crate) struct Sink(OwnedFd);
 
 impl Tail {
-    pub(super) fn add(&mut self, bytes: &[u8]) {
+    pub(crate) fn add(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(&bytes[bytes.len().saturating_sub(CHECK_OUTPUT_BYTES_MAX)..]);
         self.0.drain(..self.0.len().saturating_sub(CHECK_OUTPUT_BYTES_MAX));
     }
 
     /// Adds the output, as one line, to the answer of a command that has failed.
-    pub(super) fn explain(&self, answer: Answer) -> Answer {
+    pub(crate) fn explain(&self, answer: Answer) -> Answer {
         let text = String::from_utf8_lossy(&self.0);
         let words = text.split(|it: char| it.is_whitespace() || it.is_control());
         let line = Vec::from_iter(words.filter(|it| !it.is_empty())).join(" ");
@@ -46,7 +46,7 @@ impl Tail {
 }
 
 impl Sink {
-    pub(super) fn open() -> io::Result<(Self, Receiver)> {
+    pub(crate) fn open() -> io::Result<(Self, Receiver)> {
         // The command opens its end anew, so that one blocks.
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
         // Any user of the container may open it again, as `/dev/stdout`. It has no other name.
@@ -54,14 +54,14 @@ impl Sink {
         Ok((Self(writer), Receiver::from_owned_fd(reader)?))
     }
 
-    pub(super) fn stdio(&self) -> [Option<(CString, u32)>; 3] {
+    pub(crate) fn stdio(&self) -> [Option<(CString, u32)>; 3] {
         let output = || Some((fd_path(&self.0), OFlags::WRONLY.bits()));
         [None, output(), output()]
     }
 }
 
 /// Reads a command's output until it has its `answer`.
-pub(super) async fn explained(
+pub(crate) async fn explained(
     mut output: Receiver,
     answer: impl Future<Output = Answer>,
 ) -> Answer {
