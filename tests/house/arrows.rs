@@ -5,6 +5,8 @@ use std::process::Command;
 
 use serde::Deserialize;
 
+use crate::sources::pure_crates;
+
 /// What each package may depend on directly, of our own. Arrows point one way.
 const ARROWS: &[(&str, &[&str])] = &[
     ("meros-proto", &[]),
@@ -424,6 +426,9 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
 const WORLDLY: &[&str] =
     &["tokio", "hyper", "tonic", "warp", "mio", "rustix", "libc", "nix", "socket2", "async-std"];
 
+/// Pure crates of which only the source is checked: `raft` brings `libc`, and the messages of gateways bring their gRPC.
+const WITH_WORLDLY: &[&str] = &["meros-master-raft", "meros-master-routing"];
+
 #[derive(Deserialize)]
 struct Metadata {
     packages: Vec<Package>,
@@ -482,14 +487,19 @@ fn rooms_depend_on_each_other_along_the_arrows_only() {
 }
 
 #[test]
+fn only_programs_depend_on_the_master_or_the_agent() {
+    for (package, allowed) in ARROWS.iter().chain(TEST_ARROWS) {
+        let has_role = allowed.iter().any(|it| ["meros-master", "meros-agent"].contains(it));
+        assert!(
+            !has_role || ["meros", "meros-bench"].contains(package),
+            "{package} depends on a role"
+        );
+    }
+}
+
+#[test]
 fn no_core_has_a_dependency_that_touches_the_world() {
-    for core in [
-        "meros-master-core",
-        "meros-master-store",
-        "meros-agent-core",
-        "meros-marathon-core",
-        "meros-batch-core",
-    ] {
+    for (_, core) in pure_crates().iter().filter(|it| !WITH_WORLDLY.contains(&it.1.as_str())) {
         let tree = cargo(&[
             "tree",
             "--offline",
@@ -504,7 +514,7 @@ fn no_core_has_a_dependency_that_touches_the_world() {
         ]);
         let found: BTreeSet<&str> =
             tree.lines().filter_map(|line| line.split(' ').next()).collect();
-        assert!(found.contains("meros-proto"), "{core}: the tree was not read: {tree}");
+        assert!(found.contains(core.as_str()), "{core}: the tree was not read: {tree}");
         for crate_name in WORLDLY {
             assert!(!found.contains(crate_name), "{core} depends on {crate_name}:\n{tree}");
         }

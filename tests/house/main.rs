@@ -4,5 +4,6 @@
 //! The rules are in `ARCHITECTURE.md`, sections "Crates" and "Pure cores and I/O".
 
 mod arrows;
+mod cycles;
 mod limits;
 mod sources;

@@ -3,22 +3,20 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const CORES: &[&str] = &[
-    "master/core",
-    "master/store",
-    "master/raft",
-    "agent/core",
-    "marathon/core",
-    "frameworks/batch/core",
-    "proto/secrets",
-    "proto/services",
-    "frameworks/placement",
-    "frameworks/task",
-    "frameworks/service/core",
-];
+/// The folder and the name of each crate that `ARCHITECTURE.md` calls pure.
+pub(crate) fn pure_crates() -> Vec<(String, String)> {
+    let page = text(&Path::new(env!("CARGO_MANIFEST_DIR")).join("ARCHITECTURE.md"));
+    let pure = Vec::from_iter(page.lines().filter_map(|row| {
+        let (folder, rest) = row.strip_prefix("| `")?.split_once("/` | `")?;
+        let (name, contents) = rest.split_once('`')?;
+        contents.contains(" pure").then(|| (folder.to_owned(), name.to_owned()))
+    }));
+    assert!(pure.len() >= 18, "the table of crates was not read: {pure:?}");
+    pure
+}
 
 /// All Rust files below a directory of the project, without build output.
-fn rust_files(below: &str) -> Vec<PathBuf> {
+pub(crate) fn rust_files(below: &str) -> Vec<PathBuf> {
     fn walk(dir: &Path, files: &mut Vec<PathBuf>) {
         for entry in fs::read_dir(dir).expect("a readable folder") {
             let path = entry.expect("a readable entry").path();
@@ -35,7 +33,7 @@ fn rust_files(below: &str) -> Vec<PathBuf> {
     files
 }
 
-fn text(path: &Path) -> String {
+pub(crate) fn text(path: &Path) -> String {
     fs::read_to_string(path).expect("readable UTF-8")
 }
 
@@ -51,7 +49,7 @@ fn cores_use_no_clock_thread_file_or_socket() {
         "std::env",
         "tokio",
     ];
-    for core in CORES {
+    for (core, _) in pure_crates() {
         let rules = format!("{core}/clippy.toml");
         assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join(&rules).exists(), "{rules} is missing");
         for file in rust_files(&format!("{core}/src")) {
@@ -89,4 +87,19 @@ fn no_source_file_is_too_long() {
         let lines = text(&file).lines().count();
         assert!(lines <= LINES_MAX, "{} has {lines} lines: cut it", file.display());
     }
+}
+
+/// New features are components with private fields.
+#[test]
+fn marathon_gains_no_methods() {
+    const METHODS_MAX: usize = 426;
+    let mut count = 0;
+    for source in rust_files("marathon/core/src").iter().map(|file| text(file)) {
+        for block in source.split("\nimpl Marathon {").skip(1) {
+            let lines = block.lines().take_while(|line| *line != "}");
+            let items = lines.filter(|it| it.starts_with("    pub") || it.starts_with("    fn "));
+            count += items.filter(|it| it.contains(" fn ")).count();
+        }
+    }
+    assert!((1..=METHODS_MAX).contains(&count), "Marathon has {count} methods");
 }
