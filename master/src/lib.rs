@@ -4,13 +4,11 @@
 //! replicated log, converts messages to its inputs and its effects to messages. Handlers only check
 //! a request's form and the caller's permission.
 //!
-//! Start at [`run()`]: it binds the port (`server`) and starts this master's member of the Raft
-//! group that stores the registry (`log`). Only the leader runs a core, and with it the APIs
-//! (`leadership`): `api` for schedulers, operators and tools over HTTP, `agents` for agents over
-//! gRPC. `connections` delivers the core's effects. The other masters redirect to the leader
-//! (`standby`). `store` is the state store for frameworks, which is independent of the core.
-//! `services` is the endpoint table, which all masters serve. `networks` has the members of networks across hosts.
-//! `front` forwards requests to the other roles. `gateway` gives the gateways their routes and certificates.
+//! Start at [`run()`]: it binds the port (`server`), and opens the logs and the store of [`meros_master_term`].
+//! Only the leader runs a core, and with it the features and the APIs (`leadership`): `api` for schedulers, operators
+//! and tools over HTTP, `agents` for agents over gRPC. The other masters redirect to the leader (`standby`).
+//! `paths` lists the routes. `front` forwards requests to the other roles. Every master serves objects
+//! (`object_routes`), whose kinds have `controllers`. `networks` has the members of networks across hosts.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
@@ -19,28 +17,29 @@ mod flags;
 mod leadership;
 mod limits;
 mod run;
+
+mod admission;
+mod api_tokens;
+mod paths;
+mod server;
+mod sso;
 mod standby;
 mod succession;
 
-mod server;
-mod whitelist;
-
-mod admission;
 mod agents;
 mod api;
-mod api_tokens;
 mod front;
-mod namespaces;
-mod networks;
 mod plugins;
-mod sso;
 
 mod controllers;
 mod object_routes;
 mod object_users;
-mod paths;
-mod standalone_log;
 
+mod namespaces;
+mod networks;
+mod whitelist;
+
+mod standalone_log;
 pub mod translate;
 
 pub use config::{Config, ConfigError};
