@@ -106,7 +106,14 @@ export class Cluster {
 export const app = (id, fields) => ({ id, cmd: "sleep 600", cpus: 0.1, mem: 64, portDefinitions: [], ...fields });
 
 /** Waits for a text, without reloading. @type {(page: Page, text: string | RegExp) => Promise<void>} */
-export const sees = (page, text) => page.getByText(text).filter({ visible: true }).first().waitFor();
+export async function sees(page, text) {
+  try {
+    await page.getByText(text).filter({ visible: true }).first().waitFor();
+  } catch (cause) {
+    const shown = await page.locator("body").innerText({ timeout: 5_000 }).catch(String);
+    throw new Error(`no "${text}" in ${JSON.stringify(shown.slice(0, 1_000))}`, { cause });
+  }
+}
 
 /** @type {(page: Page, state: string) => Promise<void>} */
 export const hasState = (page, state) => page.locator(".heading").getByText(state, { exact: true }).waitFor();

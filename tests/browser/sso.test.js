@@ -76,7 +76,10 @@ before(async () => {
   // The name of a provider's group gives no rights by itself.
   await admin("auth", "set-group", "all", "cluster-admin");
 });
-afterEach(async () => Promise.all((await cluster.browser).contexts().map((it) => it.close())));
+afterEach(() => {
+  provider.forgery = null;
+  return cluster.closePages();
+});
 after(() => {
   provider.stop();
   return cluster.stop();
@@ -118,6 +121,8 @@ test("expired, foreign and unsigned tokens are refused, and a rotated key is acc
   await sees(page, "can't sign in");
   /** @type {(changes: object) => import("./provider.js").Forgery} */
   const changed = (changes) => (header, claims) => signed(header, { ...claims, ...changes }, provider.key);
+  // Finding its primes can take longer than the master waits for the provider.
+  const foreignKey = newKey("RS256");
   /** @type {[import("./provider.js").Forgery, string][]} */
   const cases = [
     [changed({}), "corp:bob@example.com can't sign in"],
@@ -125,7 +130,7 @@ test("expired, foreign and unsigned tokens are refused, and a rotated key is acc
     [changed({ iss: "https://other.example" }), "is from another issuer"],
     [changed({ aud: "other" }), "is for another client"],
     [changed({ nonce: "other" }), "belongs to another sign-in"],
-    [(header, claims) => signed(header, claims, newKey("RS256")), "is not signed with a key of the provider"],
+    [(header, claims) => signed(header, claims, foreignKey), "is not signed with a key of the provider"],
     [(_, claims) => `${encoded({ alg: "none" }, claims)}.`, "is not signed with RSA"],
     [(_, claims) => ((text) => `${text}.${createHmac("sha256", SECRET).update(text).digest("base64url")}`)(encoded({ alg: "HS256" }, claims)), "is not signed with RSA"],
   ];
