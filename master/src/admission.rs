@@ -23,8 +23,9 @@ use tonic::body::Body;
 
 use crate::api_tokens::TokenCheck;
 use crate::front::{self, session};
+use crate::grpc::{ENDPOINTS, STATE_STORE, is_grpc};
 use crate::namespaces::{Counted, OpenRequests, Place};
-use crate::paths::{ENDPOINTS, QUOTA_OF, Route, STATE_STORE, canonical, is_grpc};
+use crate::paths::{QUOTA_OF, Route, canonical};
 use crate::sso;
 
 #[derive(Clone)]

@@ -20,6 +20,7 @@ mod run;
 
 mod admission;
 mod api_tokens;
+mod grpc;
 mod paths;
 mod server;
 mod sso;

@@ -3,15 +3,9 @@
 //! Old tools use several aliases of a path: with the prefix `/master`, with `.json` at the end,
 //! with a trailing slash. [`canonical`] removes them.
 
-use http::Request;
-use http::header::CONTENT_TYPE;
 use meros_master_backup::scheduled;
 use meros_master_usage::routes as usage;
 use meros_runtime::http::endpoint_of;
-
-/// The prefixes of two gRPC services.
-pub(crate) const ENDPOINTS: &str = "/meros.services.v1.";
-pub(crate) const STATE_STORE: &str = "/meros.state.v1.";
 
 /// Followed by a role.
 pub(crate) const QUOTA_OF: &str = "/quota/";
@@ -135,11 +129,6 @@ pub(crate) fn canonical(path: &str) -> &str {
         _ => path,
     };
     endpoint_of(path, WITH_ALL_BELOW).or(path.strip_suffix(".json")).unwrap_or(path)
-}
-
-pub(crate) fn is_grpc<T>(request: &Request<T>) -> bool {
-    let content_type = request.headers().get(CONTENT_TYPE);
-    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 #[cfg(test)]

@@ -34,7 +34,8 @@ use warp::reply::Response;
 
 use crate::admission::Admission;
 use crate::front::session;
-use crate::paths::{ENDPOINTS, Route, STATE_STORE, is_grpc};
+use crate::grpc::{ENDPOINTS, STATE_STORE, is_grpc};
+use crate::paths::Route;
 use crate::sso::{self, SignOn};
 use crate::{object_routes, succession};
 
