@@ -131,7 +131,7 @@ fn redact(key: &str, value: &mut Value) {
             let is_setting = |text: &str| {
                 matches!(text, "" | "true" | "false")
                     || text.parse::<f64>().is_ok()
-                    || meros_proto::spans::parse_typed(text).is_ok()
+                    || meros_proto::spans::parse(text).is_ok()
             };
             flags
                 .values_mut()
