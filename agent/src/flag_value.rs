@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_proto::spans;
+use meros_proto::{sizes, spans};
 
 /// Why flags make no configuration.
 #[derive(Debug, thiserror::Error)]
@@ -41,4 +41,24 @@ pub(crate) fn value_or_file(text: String, flag: &'static str) -> Result<String, 
     }
     let value = meros_runtime::text_file::value_or_file(&text).map_err(|why| bad(flag, why))?;
     Ok(value.trim().to_owned())
+}
+
+/// A size with its unit. Taken as bytes, a limit that was meant as megabytes would discard tasks' output.
+pub(crate) fn size(text: &str) -> Result<u64, String> {
+    let bytes = sizes::parse(text)?;
+    let has_unit = text.trim_end().ends_with(|last: char| last.is_ascii_alphabetic());
+    has_unit
+        .then_some(bytes)
+        .ok_or_else(|| format!("'{text}' has no unit: write it as in 512B, 4KB or 2GB"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_size_needs_a_unit() {
+        assert_eq!(size("10m"), Ok(10 << 20));
+        assert!(size("10").is_err_and(|why| why.contains("has no unit")));
+    }
 }

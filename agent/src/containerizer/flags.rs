@@ -5,10 +5,12 @@ use std::path::PathBuf;
 
 use ipnet::Ipv4Net;
 use meros_images::{ImageName, InsecureRegistries, Keychain, Mirror, Proxies, Source};
-use meros_proto::{json, sizes, v1};
+use meros_proto::{json, v1};
 use meros_runtime::text_file;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+
+use crate::flag_value::size;
 
 /// How the built-in runtime pulls images and isolates containers.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -55,7 +57,7 @@ pub struct Flags {
     pub image_provisioner_backend: Option<String>,
 
     /// The most that one pull may unpack [default: 64GB].
-    #[arg(long, env = "MEROS_IMAGE_SIZE_LIMIT", value_name = "BYTES", value_parser = sizes::parse)]
+    #[arg(long, env = "MEROS_IMAGE_SIZE_LIMIT", value_name = "BYTES", value_parser = size)]
     pub image_size_limit: Option<u64>,
 
     /// When unused images are removed [default: {"image_disk_headroom":0.1,"excluded_images":[]}].
@@ -112,7 +114,7 @@ pub struct Flags {
     pub container_pids_limit: Option<u32>,
 
     /// The size of a private /dev/shm [default: half of the host's memory].
-    #[arg(long, env = "MEROS_DEFAULT_CONTAINER_SHM_SIZE", value_name = "BYTES", value_parser = sizes::parse)]
+    #[arg(long, env = "MEROS_DEFAULT_CONTAINER_SHM_SIZE", value_name = "BYTES", value_parser = size)]
     pub default_container_shm_size: Option<u64>,
 
     /// Refuse tasks that ask for the host's PID namespace.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meros_proto::{sizes, spans};
 
-use crate::flag_value::{ConfigError, span};
+use crate::flag_value::{ConfigError, size, span};
 
 /// What the agent does with the URIs of commands. Names are Mesos's.
 #[derive(Debug, Clone, clap::Args)]
@@ -18,7 +18,7 @@ pub struct Flags {
 
     /// How much of what was fetched with `cache` is kept for the next who wants it, as `2GB`.
     #[arg(long, env = "MEROS_FETCHER_CACHE_SIZE", value_name = "BYTES", default_value = "2GB",
-          value_parser = sizes::parse)]
+          value_parser = size)]
     pub fetcher_cache_size: u64,
 
     /// Where the cache of what was fetched is, in a directory for each agent [default: in the work

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meros_agent_core::view::View;
-use meros_proto::sizes;
 use meros_runtime::task_output;
 use rustix::fs::{FallocateFlags, fallocate};
 use tracing::debug;
@@ -19,6 +18,7 @@ use tracing::debug;
 use super::look::{aside, view};
 use super::paths;
 use crate::executor_id::executor_of;
+use crate::flag_value::size;
 use crate::mailbox::Mailbox;
 
 /// A task that has filled one file may soon fill the next.
@@ -30,7 +30,7 @@ const PAUSE_AFTER_ROTATION: Duration = Duration::from_secs(1);
 #[command(next_help_heading = "Output of tasks")]
 pub struct Flags {
     /// Rotate a task's stdout or stderr that is larger, as 10MB. Checked at each --container-disk-watch-interval.
-    #[arg(long, env = "MEROS_CONTAINER_LOG_MAX_SIZE", value_name = "BYTES", value_parser = sizes::parse)]
+    #[arg(long, env = "MEROS_CONTAINER_LOG_MAX_SIZE", value_name = "BYTES", value_parser = size)]
     pub container_log_max_size: Option<u64>,
 
     /// How many rotated files are kept: stdout.1 is the newest.
