@@ -31,7 +31,6 @@ use meros_runtime::clock::Clock;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
 use tokio::sync::watch;
-use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 use tracing::{info, warn};
 
@@ -106,7 +105,6 @@ impl Leadership {
             masters: node,
             store,
             objects: secrets.objects().clone(),
-            tasks: TaskTracker::new(),
             lease: Lease::new(number),
         });
 

@@ -91,7 +91,7 @@ impl AgentLink for AgentLinkService {
         let beside_core = stream::select(beside_core, routed_tasks.messages());
         let outgoing_messages =
             outgoing_messages(outgoing, grants, routed_tasks, beside_core, session.ended.clone());
-        self.api.tasks.spawn(session.run(request.into_inner(), delivery).instrument(span));
+        tokio::spawn(session.run(request.into_inner(), delivery).instrument(span));
         Ok(Response::new(outgoing_messages))
     }
 }

@@ -61,7 +61,7 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request, encoding: Encoding)
     let stream = OperatorStream { body, encoding, viewer, connection: request.connection };
     let span = info_span!("watch", watcher = watcher.0, peer = %stream.connection.peer);
     let task_api = Arc::clone(api);
-    api.tasks.spawn(
+    tokio::spawn(
         async move {
             stream.serve(&task_api, watch, cut_off).await;
             remove_watcher_from_core(&task_api, watcher).await;

@@ -46,7 +46,7 @@ pub(crate) fn start(
     let body =
         EventBody::new(outgoing, open, reader, encoding, api.identity.master_info(), ended.clone());
     let (overflown, part_sent) = (body.outgoing.overflown.clone(), Arc::clone(&body.part_sent));
-    api.tasks.spawn(
+    tokio::spawn(
         async move {
             let asking = async {
                 loop {

@@ -29,7 +29,6 @@ use meros_runtime::durable::Durable;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
 use meros_runtime::work_dir::WorkDir;
-use tokio_util::task::TaskTracker;
 
 use crate::api::Api;
 use crate::api::subscriptions::Subscriptions;
@@ -118,7 +117,6 @@ async fn term(runner: &Runner<Input>, config: &Config) -> Term {
         store,
         objects,
         directory: Directory::new(Guard::default(), true),
-        tasks: TaskTracker::new(),
         lease: Lease::new(1),
     }
 }

@@ -11,7 +11,6 @@ use meros_runtime::inbox::{Inbox, Refused};
 use meros_runtime::server::Connection;
 use tokio::sync::Mutex;
 use tokio_util::sync::WaitForCancellationFutureOwned;
-use tokio_util::task::TaskTracker;
 use tonic::{Extensions, Status};
 
 use crate::callers::admits_agent;
@@ -38,8 +37,6 @@ pub struct Term {
     /// Calls agents and frameworks.
     pub roles: RoleClient,
     pub directory: Directory,
-    /// Tasks that end by themselves once their connection is closed. Others use [`Term::spawn`].
-    pub tasks: TaskTracker,
     pub lease: Lease,
 }
 
@@ -64,13 +61,12 @@ impl Term {
 
     /// Not generic, so that the code of a task is compiled once.
     fn spawn_boxed(&self, work: BoxFuture<'static, ()>) {
-        self.tasks.spawn(self.connections.closed.clone().run_until_cancelled_owned(work));
+        tokio::spawn(self.connections.closed.clone().run_until_cancelled_owned(work));
     }
 
     /// Closes all connections, and stops all that was spawned.
     pub fn end(&self) {
         self.connections.close_all();
-        self.tasks.close();
     }
 
     /// Completes when the term has ended. Each stream has to end with it.
