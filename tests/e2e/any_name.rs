@@ -105,3 +105,17 @@ async fn why_explains_masters_namespaces_secrets_and_configs() {
     }
     dev.stop().await;
 }
+
+#[tokio::test]
+async fn a_whole_name_comes_before_the_beginning_of_a_frameworks_name_or_id() {
+    let dev = Dev::start(&["--agents", "1"]).await;
+    dev.is_whole().await;
+    prints(&dev, "why mara", &["marathon has"]).await;
+    let known = dev.master.get("/frameworks").await;
+    let value = dev.home.write("value", "text");
+    for name in ["mara", &text(&known["frameworks"][0]["id"])[..8]] {
+        check(&shell(&dev, &format!("meros config create {name} {value}")).await, 0, &[]);
+        prints(&dev, &format!("why {name}"), &[&format!("config {name}\n")]).await;
+    }
+    dev.stop().await;
+}

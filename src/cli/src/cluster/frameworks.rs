@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::amounts::Amounts;
+use super::names::GENERATED_PART_MIN;
 use crate::client::api::Api;
 use crate::failure::Failure;
 
@@ -69,6 +70,12 @@ pub(crate) fn named<'a>(all: &'a Value, wanted: &str) -> Option<&'a Value> {
     find(all, wanted).ok().filter(is_whole)
 }
 
+/// Whether a word that may stand for any kind of thing is short for a framework.
+pub(crate) fn is_short_name(all: &Value, word: &str) -> bool {
+    let begins_name = |one| names_of(one)[1..].iter().any(|it| it.starts_with(word));
+    find(all, word).is_ok_and(|one| word.len() >= GENERATED_PART_MIN || begins_name(one))
+}
+
 fn names_of(framework: &Value) -> Vec<&str> {
     let id = text(&framework["id"]);
     vec![id, framework["name"].as_str().unwrap_or(id), id.rsplit('-').next().unwrap_or(id)]
@@ -92,4 +99,17 @@ pub(crate) async fn id_of(master: &Api, wanted: &str) -> Result<String, Failure>
 /// Whether the master's answer lists a framework of this name, connected or not.
 pub(crate) fn runs(all: &Value, name: &str) -> bool {
     meros_draft::json::items(&all["frameworks"]).any(|it| it["name"] == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_word_that_begins_an_id_by_chance_is_no_short_name() {
+        let all = serde_json::json!({"frameworks": [{"id": "db3f09c2-0000", "name": MARATHON}]});
+        for (word, is_short) in [("db", false), ("db3f", true), ("ma", true), ("other", false)] {
+            assert_eq!(is_short_name(&all, word), is_short, "{word}");
+        }
+    }
 }

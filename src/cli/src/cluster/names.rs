@@ -7,6 +7,8 @@ use crate::output::confirmation::Confirmation;
 
 /// So many characters of an id are not typed by accident.
 const ID_PREFIX_MIN: usize = 8;
+/// Shorter words, such as `db`, occur in generated ids by chance.
+pub(super) const GENERATED_PART_MIN: usize = 4;
 
 /// Finds the one of `all` that `wanted` names. `names` gives the id of each and then its other
 /// names. `kind` and `list`, the command that lists them, are for errors.
@@ -47,9 +49,10 @@ fn shortened<'a>(wanted: &str, names: &[&'a str]) -> Option<&'a str> {
 }
 
 fn position(kind: &str, wanted: &str, named: &[Vec<&str>]) -> Result<usize, String> {
-    let tests: [fn(&[&str], &str) -> bool; 3] = [
+    let tests: [fn(&[&str], &str) -> bool; 4] = [
         |names, wanted| names.first() == Some(&wanted),
         |names, wanted| names.iter().any(|name| name.eq_ignore_ascii_case(wanted)),
+        |names, wanted| names.iter().skip(1).any(|name| is_prefix(wanted, name)),
         |names, wanted| names.iter().any(|name| is_prefix(wanted, name)),
     ];
     for test in tests {
@@ -98,6 +101,12 @@ mod tests {
         ] {
             assert_eq!(shortened(wanted, &names), whole, "{wanted}");
         }
+    }
+
+    #[test]
+    fn the_beginning_of_a_name_comes_before_that_of_a_generated_id() {
+        let named = [vec!["dbe7-S0", "S0", "web"], vec!["dbe7-S1", "S1", "db-west"]];
+        assert_eq!(position("agent", "db", &named), Ok(1));
     }
 
     #[test]

@@ -6,12 +6,10 @@ use serde_json::Value;
 
 use super::containers::container_of;
 use super::frameworks;
+use super::names::GENERATED_PART_MIN;
 use super::tasks::{Task, app_of, id_matches, in_task_id, is_named, job_of, short_id};
 use crate::client::api::Api;
 use crate::failure::Failure;
-
-/// A shorter text isn't looked for in the generated part of an id.
-const GENERATED_PART_MIN: usize = 4;
 
 /// What a name stands for. Apps, pods and groups have absolute ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -122,7 +120,6 @@ impl Target {
             Self::Job(id) => job_of(task).is_some_and(|(job, _)| job == id),
             Self::Run { job, run } => job_of(task) == Some((job, *run)),
             Self::Framework(id) => framework == id,
-            // Words such as `db` occur in generated ids by chance.
             Self::Part(text) if text.len() < GENERATED_PART_MIN => {
                 id_matches(task.split(".instance-").next().unwrap_or(task), text)
             }

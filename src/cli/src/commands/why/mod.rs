@@ -70,7 +70,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         return flags.explain_job(job, run).await;
     }
     let has_ended = items(&all["completed_frameworks"]).any(|it| it["name"] == **name);
-    if has_ended || frameworks::find(all, name).is_ok() {
+    if has_ended || frameworks::named(all, name).is_some() {
         return framework::run(name, detail.as_deref(), listing).await;
     }
     if detail.is_none() && flags.explain_other(&master, &marathon).await? {
@@ -84,6 +84,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             | super::gateway::explain(&master, name, listing.format).await)
     {
         return Ok(());
+    }
+    if !is_its_group && frameworks::is_short_name(all, name) {
+        return framework::run(name, detail.as_deref(), listing).await;
     }
     match (found, whole_job) {
         (Some(Ok(found)), _) => flags.explain_app(found).await,
