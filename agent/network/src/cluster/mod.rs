@@ -18,6 +18,7 @@ mod problems;
 mod guard;
 mod links;
 mod probes;
+mod records;
 mod routing;
 mod survey;
 mod sweeper;

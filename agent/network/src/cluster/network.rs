@@ -25,7 +25,7 @@ use super::probes::{Fault, Probes};
 use super::sweeper::Sweeper;
 use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
 use super::wireguard::{Key, find_wireguard};
-use super::{DEVICES, TABLE, TUNNELS, links, problems, routing};
+use super::{DEVICES, TABLE, TUNNELS, links, problems, records, routing};
 use crate::netlink::{Link, Netlink};
 use crate::{
     Opening, Table, conntrack, devices, for_containers, release_forwarding, run_nft,
@@ -265,6 +265,9 @@ impl ClusterNetwork {
             && !self.config.address.is_loopback()
         {
             problems.extend(installed.problems(&self.probes, self.mtu));
+            let mut senders = self.probes.unencrypted();
+            senders.retain(|it| installed.ruleset.is_own(*it.ip()));
+            problems.extend(problems::unencrypted(&senders));
         }
         let unusable = self.overlaps.unusable.iter().copied().map(prefix_of).collect();
         Condition { problems, mtu: self.mtu, unusable }
@@ -305,8 +308,8 @@ impl ClusterNetwork {
             Skeleton { layout, address, bridge_rules, tunnel_port, publish_address }.script();
         let services = self.services.whole_script(layout.gateway);
         let mut barriers = Barriers::default();
-        self.table
-            .write(&(skeleton + &ruleset.take_script() + &barriers.update(view) + &services))?;
+        let script = skeleton + &ruleset.take_script() + &barriers.update(view) + &services;
+        self.table.write(&(script + &records::script_to_keep(|it| ruleset.is_own(it))?))?;
         self.sweeper.forget_service_flows(self.services.take_departed());
         let stale = ruleset.take_stale_flows();
         if !was_intact {

@@ -37,6 +37,16 @@ pub(super) fn describe(
     problems.into_iter().flatten()
 }
 
+/// For the mapped ports from which members have begun UDP flows to peers.
+pub(super) fn unencrypted(ports: &BTreeSet<SocketAddrV4>) -> Option<String> {
+    named(ports).map(|ports| {
+        format!(
+            "Members sent unencrypted UDP from {ports} to another host's program that is in no network: \
+             late answers, or messages of their own. Put that program into a network."
+        )
+    })
+}
+
 fn named(hosts: &BTreeSet<SocketAddrV4>) -> Option<String> {
     let first = Vec::from_iter(hosts.iter().take(HOSTS_NAMED_MAX).map(ToString::to_string));
     match hosts.len() {

@@ -9,7 +9,7 @@ use meros_agent_network::{Access, Bridge};
 use meros_proto::networks::PortMapping;
 
 use crate::lab::{Lab, OUTSIDE, PRIVATE_PORT, at};
-use crate::namespace::{Namespace, PATIENCE};
+use crate::namespace::{Namespace, PATIENCE, until};
 use crate::traffic::{Client, check};
 
 const PUBLIC_PORT: u16 = 31_080;
@@ -180,6 +180,39 @@ fn no_datagram_leaves_in_clear_after_the_host_of_the_member_forgot_its_flow() {
     }
     flow.ask();
     assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn no_late_answer_leaves_in_clear_after_a_restart_of_the_agent() {
+    let Some(mut lab) = with_server(true) else { return };
+    let flow = Flow::new(&lab);
+    let capture = capture_clear_text(&lab);
+    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+
+    let source = flow.ask();
+    let far = &mut lab.hosts[1];
+    far.network = None;
+    far.start();
+    far.with(|network, view| network.reconcile(view).unwrap());
+    far.namespace.shell("conntrack -F");
+    flow.server.send_to(b"answer", source).unwrap();
+    assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn a_member_whose_late_answer_looks_like_gossip_is_reported_until_it_ends() {
+    let Some(mut lab) = with_server(true) else { return };
+    let (flow, near) = (Flow::new(&lab), &lab.hosts[0]);
+    // Neither answers in the tunnel nor flows from other ports are reported.
+    check(&clients(&[(&near.namespace, (lab.hosts[1].address, PUBLIC_PORT))]), []);
+    let _own = Client::new(lab.container(at(1, 2)), (near.address, LOW_PORT), true);
+    flow.server.send_to(b"answer", (near.address, LOW_PORT)).unwrap();
+
+    let report = format!("unencrypted UDP from {}:{SPARE_PORT} to", at(1, 2));
+    until(&report, || lab.hosts[1].problems().contains(&report));
+    lab.stop(at(1, 2));
+    lab.publish();
+    assert!(!lab.hosts[1].problems().contains("unencrypted"));
 }
 
 #[test]

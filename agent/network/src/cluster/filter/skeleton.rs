@@ -18,7 +18,7 @@ use ipnet::Ipv4Net;
 use super::cache;
 use super::script::{DESTINATION, listed};
 use crate::cluster::layout::Layout;
-use crate::cluster::probes::TRIED_SET;
+use crate::cluster::records::{ANSWERING_SET, TRIED_SET, UNENCRYPTED_SET};
 use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
 use crate::order::{
@@ -66,7 +66,8 @@ impl Skeleton<'_> {
                 set published {{ type ipv4_addr . inet_proto . inet_service; }}
                 set private {{ type ipv4_addr . inet_proto . inet_service; }}
                 set relayed_ports {{ type ipv4_addr . inet_proto . inet_service; }}
-                set answering {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 7d; size 65536; }}
+                set {ANSWERING_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 7d; size 65536; }}
+                set {UNENCRYPTED_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1h; size 65536; }}
                 set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
                 map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
                 set own_ports {{ type inet_proto . inet_service; }}
@@ -125,7 +126,7 @@ impl Skeleton<'_> {
                 "ct original ip daddr != {address} drop
                 ip daddr != {pools} ip saddr . meta l4proto . th sport @relayed_ports drop
                 ip daddr != {pools} accept
-                meta l4proto udp update @answering {{ ip daddr . udp dport }}
+                meta l4proto udp update @{ANSWERING_SET} {{ ip daddr . udp dport }}
                 ct mark set ct mark | {RELAYED}"
             ),
             false => "drop".to_owned(),
@@ -164,8 +165,9 @@ impl Skeleton<'_> {
         let rules = match self.layout.is_encrypted {
             true => format!(
                 "ct status confirmed,dnat return
+                meta l4proto udp ct mark & {RELAYED} != 0 return
                 tcp flags & syn == 0 ip saddr . meta l4proto . th sport @published drop
-                udp dport {CLIENT_PORTS} ip saddr . udp sport @answering drop"
+                udp dport {CLIENT_PORTS} ip saddr . udp sport @{ANSWERING_SET} drop"
             ),
             false => String::new(),
         };
@@ -174,6 +176,17 @@ impl Skeleton<'_> {
                 {rules}
             }}\n"
         )
+    }
+
+    /// What [`late_answers`](Self::late_answers) lets pass may be an answer all the same, so the agent reports its sender.
+    fn unencrypted_senders(&self) -> String {
+        match self.layout.is_encrypted {
+            true => format!(
+                "meta l4proto udp ct direction original ct mark & {RELAYED} == 0 ip daddr @peers \
+                    ip saddr . meta l4proto . th sport @published update @{UNENCRYPTED_SET} {{ ip saddr . udp sport }}"
+            ),
+            false => String::new(),
+        }
     }
 
     /// The chain of a member's class ends with a verdict. It jumps to `to_others` or `from_others` for what
@@ -190,6 +203,7 @@ impl Skeleton<'_> {
             for_protocols(&format!("{DESTINATION} @published ct status dnat goto allow"));
         let private = for_protocols(&format!("{DESTINATION} @private drop"));
         let (bridge_rules, not_relayed) = (self.bridge_rules, !RELAYED);
+        let unencrypted_senders = self.unencrypted_senders();
         format!(
             "chain allow {{ meta mark set meta mark | {ALLOWED} accept; }}
             chain by_tunnel {{
@@ -198,6 +212,7 @@ impl Skeleton<'_> {
                 ct mark set ct mark & {not_relayed} | {TUNNELLED} meta mark set meta mark | {TUNNELLED} goto allow
             }}
             chain way_out {{
+                {unencrypted_senders}
                 ct direction original meta l4proto {{ tcp, udp }} ip ttl set {MEMBER_TTL}
                 goto allow
             }}

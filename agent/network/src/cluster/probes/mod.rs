@@ -1,14 +1,13 @@
 //! Finds out whether the tunnel carries small and large packets to the hosts that members send to.
 //!
-//! The filter records those hosts in a set, which `tried` reads. The `prober` pings their gateways through the tunnel, and
+//! The filter records those hosts in a set, which `records` reads. The `prober` pings their gateways through the tunnel, and
 //! their kernels answer, also while the agent is down. The pure `verdicts` decide when to ask, and what a silence means.
 //!
 //! A host that gets no traffic gets no probes, unless it has a fault: then they continue until it has none.
+//! Each round also reads which members have sent to a peer outside the tunnel.
 
 mod prober;
-mod tried;
 mod verdicts;
 
 pub(super) use prober::Probes;
-pub(super) use tried::TRIED_SET;
 pub(super) use verdicts::Fault;

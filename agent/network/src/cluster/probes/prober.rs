@@ -1,5 +1,6 @@
 //! Sends the probes, which are ICMP echo requests, and reads their answers.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -9,12 +10,12 @@ use std::time::Duration;
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, ipproto, socket_with};
 use tokio::net::UdpSocket;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use super::tried;
 use super::verdicts::{Fault, Verdicts};
+use crate::cluster::records::{self, UNENCRYPTED_SET};
 use crate::netlink::Netlink;
 
 const ROUND: Duration = Duration::from_secs(1);
@@ -29,6 +30,7 @@ const IDENTIFIER: [u8; 2] = *b"mr";
 #[derive(Debug, Clone, Default)]
 pub(in crate::cluster) struct Probes {
     verdicts: Arc<Mutex<Verdicts>>,
+    unencrypted: watch::Sender<BTreeSet<SocketAddrV4>>,
     /// Is notified when a fault begins or ends.
     pub(in crate::cluster) changes: Arc<Notify>,
 }
@@ -55,8 +57,20 @@ impl Probes {
         found
     }
 
+    /// The ports in the [`UNENCRYPTED_SET`] at the last round.
+    pub(in crate::cluster) fn unencrypted(&self) -> BTreeSet<SocketAddrV4> {
+        self.unencrypted.borrow().clone()
+    }
+
     pub(in crate::cluster) fn clear(&self) {
         *self.verdicts() = Verdicts::default();
+        self.set_unencrypted(BTreeSet::new());
+    }
+
+    fn set_unencrypted(&self, ports: BTreeSet<SocketAddrV4>) {
+        if self.unencrypted.send_replace(ports.clone()) != ports {
+            self.changes.notify_one();
+        }
     }
 
     async fn probe(&self, gateway: Ipv4Addr, mtu: u32) -> io::Result<Infallible> {
@@ -67,7 +81,8 @@ impl Probes {
         let mut answer = [0; 128];
         loop {
             // Another program may have removed the table.
-            let tried = tried::read(&netfilter).unwrap_or_default();
+            let tried = records::tried(&netfilter).unwrap_or_default();
+            self.set_unencrypted(records::ports(&netfilter, UNENCRYPTED_SET).unwrap_or_default());
             let hosts = self.verdicts().begin_round(tried);
             for host in hosts {
                 for request in &requests {
