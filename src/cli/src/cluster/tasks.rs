@@ -5,13 +5,15 @@ use std::io::IsTerminal as _;
 use meros_draft::json::items;
 use meros_proto::labels::INSTANCE_NUMBER;
 use meros_proto::time::Timestamp;
-pub(crate) use meros_services::task::app_of;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::amounts::Amounts;
+use super::names::GENERATED_PART_MIN;
 use crate::client::api::Api;
 use crate::failure::Failure;
+
+pub(crate) use meros_services::task::app_of;
 
 /// The master's answer to `/tasks`, newest first.
 #[derive(Debug, Default, Deserialize)]
@@ -113,7 +115,16 @@ impl Status {
 /// Whether a task's id contains `text`, which may be an app's id or a short name of `meros logs`.
 pub(crate) fn id_matches(id: &str, text: &str) -> bool {
     let part = in_task_id(text);
-    id.contains(&part) || id.replacen(".instance-", ".", 1).contains(&part)
+    has_part(id, &part) || has_part(&id.replacen(".instance-", ".", 1), &part)
+}
+
+/// Whether `id` contains `text`. A short text isn't looked for in a UUID.
+pub(crate) fn has_part(id: &str, text: &str) -> bool {
+    if text.is_empty() || text.len() >= GENERATED_PART_MIN || text.contains('.') {
+        return id.contains(text);
+    }
+    let is_uuid = |part: &str| part.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+    id.split('.').any(|part| part.contains(text) && !is_uuid(part.trim_start_matches("instance-")))
 }
 
 /// An app's id as it appears in the ids of its tasks: `/shop/web` is `shop_web`.
@@ -188,5 +199,14 @@ mod tests {
         ] {
             assert_eq!(Task { id: id.to_owned(), ..Task::default() }.restarts(), restarts, "{id}");
         }
+    }
+
+    #[test]
+    fn a_short_word_selects_no_task_by_the_chance_of_its_id() {
+        let id = "shop_web.instance-62db7f59-0c11-4e52-9a6b-5d1f0c2e7a90.log.1";
+        for text in ["", "web", "/shop/web", "log", "62db", "web.62"] {
+            assert!(id_matches(id, text), "{text}");
+        }
+        assert!(!id_matches(id, "db") && !id_matches(id, "/db"));
     }
 }

@@ -93,7 +93,7 @@ async fn follow(
     loop {
         while let Some(event) = api.unless_silent(stream.next()).await.flatten() {
             let is_wanted = |it: &Summary<'_>| {
-                it.1.contains(&flags.filter) || tasks::id_matches(&it.1, &flags.filter)
+                tasks::has_part(&it.1, &flags.filter) || tasks::id_matches(&it.1, &flags.filter)
             };
             let Some((kind, subject, what, message)) = summarise(&event).filter(is_wanted) else {
                 continue;
