@@ -265,9 +265,7 @@ impl ClusterNetwork {
             && !self.config.address.is_loopback()
         {
             problems.extend(installed.problems(&self.probes, self.mtu));
-            let mut senders = self.probes.unencrypted();
-            senders.retain(|it| installed.ruleset.is_own(*it.ip()));
-            problems.extend(problems::unencrypted(&senders));
+            problems.extend(problems::unencrypted(&self.probes.unencrypted()));
         }
         let unusable = self.overlaps.unusable.iter().copied().map(prefix_of).collect();
         Condition { problems, mtu: self.mtu, unusable }
@@ -301,7 +299,7 @@ impl ClusterNetwork {
         was_installed: bool,
     ) -> io::Result<(Ruleset, Barriers)> {
         let Config { address, port: tunnel_port, publish_address, .. } = self.config;
-        let was_intact = was_installed && self.table.is_intact();
+        let is_lost = !self.table.is_intact();
         let mut ruleset = Ruleset::of(view, layout, Arc::clone(&self.config.is_private));
         let bridge_rules = &for_containers(address.into(), BRIDGE_VERDICT);
         let skeleton =
@@ -309,10 +307,12 @@ impl ClusterNetwork {
         let services = self.services.whole_script(layout.gateway);
         let mut barriers = Barriers::default();
         let script = skeleton + &ruleset.take_script() + &barriers.update(view) + &services;
-        self.table.write(&(script + &records::script_to_keep(|it| ruleset.is_own(it))?))?;
+        let running = links::existing()?.into_iter();
+        let mapped = running.flat_map(|(address, _)| ruleset.mapped_udp_ports(address)).collect();
+        self.table.write(&(script + &records::script_to_keep(mapped, is_lost)?))?;
         self.sweeper.forget_service_flows(self.services.take_departed());
         let stale = ruleset.take_stale_flows();
-        if !was_intact {
+        if is_lost || !was_installed {
             self.sweeper.forget_flows(stale);
         }
         Ok((ruleset, barriers))

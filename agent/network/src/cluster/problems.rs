@@ -37,12 +37,12 @@ pub(super) fn describe(
     problems.into_iter().flatten()
 }
 
-/// For the mapped ports from which members have begun UDP flows to peers.
+/// It names no member, since users of all namespaces see it.
 pub(super) fn unencrypted(ports: &BTreeSet<SocketAddrV4>) -> Option<String> {
     named(ports).map(|ports| {
         format!(
-            "Members sent unencrypted UDP from {ports} to another host's program that is in no network: \
-             late answers, or messages of their own. Put that program into a network."
+            "In the last hour, members sent unencrypted UDP to {ports} from ports on which they listen. \
+             To encrypt it, give a client there a port from 32768 on, or put a server into a network and use its name."
         )
     })
 }

@@ -17,8 +17,9 @@ use crate::netlink::Netlink;
 pub(super) const TRIED_SET: &str = "tried";
 /// The UDP ports of members to which peers have relayed.
 pub(super) const ANSWERING_SET: &str = "answering";
-/// The mapped UDP ports from which members have sent to a peer outside the tunnel.
+/// The UDP ports of peers to which members have sent from a mapped port, outside the tunnel.
 pub(super) const UNENCRYPTED_SET: &str = "unencrypted";
+pub(super) const UNENCRYPTED_MAX: usize = 256;
 
 /// `NFT_MSG_GETSETELEM` of `NFNL_SUBSYS_NFTABLES`.
 const GET_ELEMENTS: u16 = 0x0a0d;
@@ -49,14 +50,19 @@ pub(super) fn ports(netfilter: &Netlink, set: &str) -> io::Result<BTreeSet<Socke
     Ok(keys(netfilter, set)?.into_iter().filter_map(parse).collect())
 }
 
-/// Commands that give a new table the ports that the present one has recorded, as far as `is_member` knows their address.
-pub(super) fn script_to_keep(is_member: impl Fn(Ipv4Addr) -> bool) -> io::Result<String> {
+/// Commands that give a new table the ports that the present one has recorded.
+///
+/// `mapped` has the UDP ports of running members. If the table was lost, peers may have relayed to any of them.
+pub(super) fn script_to_keep(mapped: BTreeSet<SocketAddrV4>, is_lost: bool) -> io::Result<String> {
     let netfilter = Netlink::of(NETLINK_NETFILTER)?;
+    // There may be no table, or one of a release without these sets.
+    let read = |set| ports(&netfilter, set).unwrap_or_default();
+    let answering = if is_lost { mapped } else { &mapped & &read(ANSWERING_SET) };
+    // One element too many would fail the whole table.
+    let unencrypted = read(UNENCRYPTED_SET).into_iter().take(UNENCRYPTED_MAX).collect();
     let mut script = String::new();
-    for set in [ANSWERING_SET, UNENCRYPTED_SET] {
-        // There may be no table, or one of a release without these sets.
-        let recorded = ports(&netfilter, set).unwrap_or_default();
-        for port in recorded.iter().filter(|it| is_member(*it.ip())) {
+    for (set, ports) in [(ANSWERING_SET, answering), (UNENCRYPTED_SET, unencrypted)] {
+        for port in ports {
             script += &format!("add element {TABLE} {set} {{ {} . {} }}\n", port.ip(), port.port());
         }
     }

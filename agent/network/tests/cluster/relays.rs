@@ -183,36 +183,54 @@ fn no_datagram_leaves_in_clear_after_the_host_of_the_member_forgot_its_flow() {
 }
 
 #[test]
-fn no_late_answer_leaves_in_clear_after_a_restart_of_the_agent() {
-    let Some(mut lab) = with_server(true) else { return };
-    let flow = Flow::new(&lab);
-    let capture = capture_clear_text(&lab);
-    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+fn no_late_answer_leaves_in_clear_after_a_restart_of_the_agent_or_the_loss_of_the_table() {
+    for meanwhile in ["true", "nft flush ruleset"] {
+        let Some(mut lab) = with_server(true) else { return };
+        let flow = Flow::new(&lab);
+        let capture = capture_clear_text(&lab);
+        check(&lab.clients(at(0, 2), at(1, 2), 80), []);
 
-    let source = flow.ask();
-    let far = &mut lab.hosts[1];
-    far.network = None;
-    far.start();
-    far.with(|network, view| network.reconcile(view).unwrap());
-    far.namespace.shell("conntrack -F");
-    flow.server.send_to(b"answer", source).unwrap();
+        let source = flow.ask();
+        let far = &mut lab.hosts[1];
+        far.network = None;
+        far.namespace.shell(meanwhile);
+        far.start();
+        far.with(|network, view| network.reconcile(view).unwrap());
+        far.namespace.shell("conntrack -F");
+        flow.server.send_to(b"answer", source).unwrap();
+        assert_all_was_encrypted(&lab, capture);
+    }
+}
+
+#[test]
+fn the_refusal_of_a_datagram_for_an_ended_member_takes_the_tunnel() {
+    let Some(mut lab) = with_server(true) else { return };
+    let Flow { client, .. } = Flow::new(&lab);
+    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+    lab.hosts[0].network = None;
+    lab.unheard = Some(0);
+    lab.stop(at(1, 2));
+    lab.publish();
+
+    let capture = capture_clear_text(&lab);
+    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.send(b"question").unwrap();
+    assert_eq!(client.recv(&mut [0; 8]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
     assert_all_was_encrypted(&lab, capture);
 }
 
 #[test]
-fn a_member_whose_late_answer_looks_like_gossip_is_reported_until_it_ends() {
+fn a_late_answer_that_looks_like_gossip_is_reported() {
     let Some(mut lab) = with_server(true) else { return };
     let (flow, near) = (Flow::new(&lab), &lab.hosts[0]);
     // Neither answers in the tunnel nor flows from other ports are reported.
     check(&clients(&[(&near.namespace, (lab.hosts[1].address, PUBLIC_PORT))]), []);
-    let _own = Client::new(lab.container(at(1, 2)), (near.address, LOW_PORT), true);
+    let _own = Client::new(lab.container(at(1, 2)), (near.address, LOW_PORT + 1), true);
     flow.server.send_to(b"answer", (near.address, LOW_PORT)).unwrap();
 
-    let report = format!("unencrypted UDP from {}:{SPARE_PORT} to", at(1, 2));
+    let report = format!("unencrypted UDP to {}:{LOW_PORT} from", near.address);
     until(&report, || lab.hosts[1].problems().contains(&report));
-    lab.stop(at(1, 2));
-    lab.publish();
-    assert!(!lab.hosts[1].problems().contains("unencrypted"));
+    assert!(!lab.hosts[1].problems().contains(&at(1, 2).to_string()));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What the table should contain for a view. A member's change costs the same however many there are.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use meros_networks::{Change, Group, View};
@@ -108,6 +108,15 @@ impl Ruleset {
 
     pub(in crate::cluster) fn is_own(&self, address: Ipv4Addr) -> bool {
         self.members.get(&address).is_some_and(|it| it.place == Place::Here)
+    }
+
+    /// The UDP ports of a member to which host ports lead.
+    pub(in crate::cluster) fn mapped_udp_ports(
+        &self,
+        address: Ipv4Addr,
+    ) -> impl Iterator<Item = SocketAddrV4> {
+        let ports = self.members.get(&address).into_iter().flat_map(|it| &it.ports);
+        ports.filter(|it| it.udp).map(move |it| SocketAddrV4::new(address, it.container))
     }
 
     fn update_peer(&mut self, view: &View, host: &str, before: Option<&Peer>) {

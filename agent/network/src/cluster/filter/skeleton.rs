@@ -18,7 +18,7 @@ use ipnet::Ipv4Net;
 use super::cache;
 use super::script::{DESTINATION, listed};
 use crate::cluster::layout::Layout;
-use crate::cluster::records::{ANSWERING_SET, TRIED_SET, UNENCRYPTED_SET};
+use crate::cluster::records::{ANSWERING_SET, TRIED_SET, UNENCRYPTED_MAX, UNENCRYPTED_SET};
 use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
 use crate::order::{
@@ -67,7 +67,7 @@ impl Skeleton<'_> {
                 set private {{ type ipv4_addr . inet_proto . inet_service; }}
                 set relayed_ports {{ type ipv4_addr . inet_proto . inet_service; }}
                 set {ANSWERING_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 7d; size 65536; }}
-                set {UNENCRYPTED_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1h; size 65536; }}
+                set {UNENCRYPTED_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1h; size {UNENCRYPTED_MAX}; }}
                 set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
                 map ports {{ type inet_proto . inet_service : ipv4_addr . inet_service; }}
                 set own_ports {{ type inet_proto . inet_service; }}
@@ -118,13 +118,15 @@ impl Skeleton<'_> {
     ///
     /// A peer may still relay to the port of a member that has ended. That is treated as if it came over the LAN,
     /// so the client is refused at once. A member's answer to a connection that this host has forgotten is dropped:
-    /// it would begin one in the other direction, whose replies take the LAN.
+    /// it would begin one in the other direction, whose replies take the LAN. ICMP errors quote the payload, so they take the tunnel.
     fn relaying(&self) -> String {
         let (pools, address) = (listed(&self.layout.pools), self.address);
+        let relayed_or_balanced = RELAYED | BALANCED;
         let from_peer = match self.layout.is_encrypted {
             true => format!(
                 "ct original ip daddr != {address} drop
                 ip daddr != {pools} ip saddr . meta l4proto . th sport @relayed_ports drop
+                ip daddr != {pools} meta l4proto udp fib daddr type local ct mark set ct mark | {RELAYED}
                 ip daddr != {pools} accept
                 meta l4proto udp update @{ANSWERING_SET} {{ ip daddr . udp dport }}
                 ct mark set ct mark | {RELAYED}"
@@ -143,6 +145,7 @@ impl Skeleton<'_> {
             chain relay_own {{
                 type route hook output priority {OWN_RELAYS}
                 ct direction original ip daddr @peers jump relay
+                meta l4proto icmp ct mark & {relayed_or_balanced} == {RELAYED} ip daddr @peers jump relay
             }}
             chain from_bridge {{
                 ct direction original meta l4proto {{ tcp, udp }} ip daddr != 224.0.0.0/4 \
@@ -178,12 +181,12 @@ impl Skeleton<'_> {
         )
     }
 
-    /// What [`late_answers`](Self::late_answers) lets pass may be an answer all the same, so the agent reports its sender.
-    fn unencrypted_senders(&self) -> String {
+    /// What [`late_answers`](Self::late_answers) lets pass may be an answer all the same, so the agent reports it.
+    fn record_unencrypted(&self) -> String {
         match self.layout.is_encrypted {
             true => format!(
                 "meta l4proto udp ct direction original ct mark & {RELAYED} == 0 ip daddr @peers \
-                    ip saddr . meta l4proto . th sport @published update @{UNENCRYPTED_SET} {{ ip saddr . udp sport }}"
+                    ip saddr . meta l4proto . th sport @published update @{UNENCRYPTED_SET} {{ ip daddr . udp dport }}"
             ),
             false => String::new(),
         }
@@ -203,7 +206,7 @@ impl Skeleton<'_> {
             for_protocols(&format!("{DESTINATION} @published ct status dnat goto allow"));
         let private = for_protocols(&format!("{DESTINATION} @private drop"));
         let (bridge_rules, not_relayed) = (self.bridge_rules, !RELAYED);
-        let unencrypted_senders = self.unencrypted_senders();
+        let record_unencrypted = self.record_unencrypted();
         format!(
             "chain allow {{ meta mark set meta mark | {ALLOWED} accept; }}
             chain by_tunnel {{
@@ -212,7 +215,7 @@ impl Skeleton<'_> {
                 ct mark set ct mark & {not_relayed} | {TUNNELLED} meta mark set meta mark | {TUNNELLED} goto allow
             }}
             chain way_out {{
-                {unencrypted_senders}
+                {record_unencrypted}
                 ct direction original meta l4proto {{ tcp, udp }} ip ttl set {MEMBER_TTL}
                 goto allow
             }}

@@ -4,7 +4,7 @@
 //! their kernels answer, also while the agent is down. The pure `verdicts` decide when to ask, and what a silence means.
 //!
 //! A host that gets no traffic gets no probes, unless it has a fault: then they continue until it has none.
-//! Each round also reads which members have sent to a peer outside the tunnel.
+//! Each round also reads where members have sent to outside the tunnel.
 
 mod prober;
 mod verdicts;
