@@ -1,6 +1,9 @@
 //! Fetches a task's URIs and pulls its images before it is launched, when its framework asks for that.
 //!
 //! The core isn't involved, and nothing is recorded: a framework repeats its request until it has an answer.
+//!
+//! Such a request has no role, so Marathon itself marks those of namespaces as confined, and the master refuses
+//! those of a namespace's own frameworks.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,10 @@
 //!
 //! This decides who has which [`VolumeFolder`], and deletes them. The runtimes fill them, since only they know the image.
 //!
+//! Marathon labels each task with its instance, and the agent keeps a folder for each label, which either runtime
+//! fills. A status says whether there is one, and only then does a restart wait for that agent
+//! (`marathon/core/src/volumes/of_images.rs`).
+//!
 //! Invariant: a folder has at most one container, and is deleted only after it has had none for a while in this life
 //! of the agent. So the time in which a host is off doesn't count.
 

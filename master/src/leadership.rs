@@ -2,6 +2,18 @@
 //!
 //! Created from the committed registry when a term begins and dropped when it ends. Agents and
 //! frameworks report all other state to the next leader.
+//!
+//! A new leader first applies an entry of its own term, so that it has everything that was committed.
+//!
+//! A deposed leader's pending commits are rejected, because each names its term.
+//!
+//! Succession: the first of the other masters becomes the next leader, whatever happened to the last one. Agents
+//! and frameworks go there at once and wait for the election. A leader that is asked to stop transfers its
+//! leadership and first releases a few agents, so that its successor has something to offer immediately.
+//!
+//! A silent leader: silence doesn't make clients leave, because a busy leader is silent too. The leader names its
+//! term when a stream begins, and agents and frameworks keep a request open at other masters, which answer it once
+//! they know a later one (`proto/src/succession.rs`).
 
 use std::io;
 use std::sync::Arc;

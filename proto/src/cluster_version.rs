@@ -3,6 +3,10 @@
 //! A new cluster has the version of its release. An upgraded one keeps its version until an operator finalizes the
 //! upgrade, so that the previous release can still read everything. Code that writes a new format asks for its
 //! [`Gate`] first.
+//!
+//! The registry holds the version. Masters and frameworks read it from their table of objects. Agents and gateways
+//! store a gated format only when the leader orders it. For tests, `--registry-version` makes a master behave like
+//! an older release.
 
 /// The version of a cluster. The default is that of a role that hasn't heard from a master yet, and opens no gate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

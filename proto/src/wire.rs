@@ -2,6 +2,12 @@
 //!
 //! [`decode`] is the one way in for whatever comes from outside: it refuses what the contract
 //! requires and prost would let pass.
+//!
+//! The `.proto` files under `proto/proto/mesos` are the Mesos v1 contract, including `required`. prost drops the
+//! information which fields were set, so the build compiles the descriptors twice: relaxed for prost's types, and
+//! unchanged for the JSON mapping and `missing_required()`, which `proto/codegen` generates.
+//!
+//! The JSON mapping is Mesos's, not proto3's (`proto/src/json`).
 
 use std::fmt;
 

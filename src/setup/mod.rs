@@ -3,6 +3,9 @@
 //! Start at [`start`]. It has [`plan`] derive each [`role`]'s settings, stores them with [`host`], has [`services`] run
 //! the roles, and asks the cluster through [`admin`] for what only it can give. No role knows of any of this.
 //!
+//! The settings are variables, stored beside the operator's own. The package's units or a small supervisor read
+//! both. Requests to the cluster use the local master's key.
+//!
 //! Invariant: each step looks at what is there and does what is missing, so a command can be repeated after an
 //! interruption anywhere.
 

@@ -7,12 +7,17 @@ use std::path::{Path, PathBuf};
 pub(crate) fn pure_crates() -> Vec<(String, String)> {
     let page = text(&Path::new(env!("CARGO_MANIFEST_DIR")).join("ARCHITECTURE.md"));
     let pure = Vec::from_iter(page.lines().filter_map(|row| {
-        let (folder, rest) = row.strip_prefix("| `")?.split_once("/` | `")?;
-        let (name, contents) = rest.split_once('`')?;
-        contents.contains(" pure").then(|| (folder.to_owned(), name.to_owned()))
+        let (folder, contents) = row.strip_prefix("| `")?.split_once("/` |")?;
+        contents.contains(" pure").then(|| (folder.to_owned(), package_name(folder)))
     }));
     assert!(pure.len() >= 18, "the table of crates was not read: {pure:?}");
     pure
+}
+
+fn package_name(folder: &str) -> String {
+    let manifest = text(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join("Cargo.toml"));
+    let name = manifest.lines().find_map(|line| line.strip_prefix("name = "));
+    name.expect("a package's name").trim_matches('"').to_owned()
 }
 
 /// All Rust files below a directory of the project, without build output.

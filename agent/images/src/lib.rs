@@ -6,6 +6,11 @@
 //!
 //! Images are untrusted. Invariants: a layer has its final name only after it was verified and synced,
 //! and no link of an image is followed out of it.
+//!
+//! Images are looked for at each mirror and then at their registry, and unpacked into a directory
+//! for each layer. Paths in layers are resolved by our own code within the image, so the kernel follows none of its
+//! links. Each runtime keeps the progress of its pulls in memory (`plugins/api/src/pulls.rs`), and clients read it
+//! from the agent: no core, log or master is involved.
 
 mod settings;
 mod store;

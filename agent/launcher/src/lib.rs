@@ -21,6 +21,17 @@
 //! the launcher's       ├─ tasks and ends ─────────────── alone ────── list ─ upgrade ──▶
 //! ```
 //!
+//! An agent of another build has the launcher `execve` the new program. Its table of tasks moves in a memory file,
+//! and the tasks stay its children.
+//!
+//! Under systemd tasks are in a unit of their own, whose `ExecStop` runs an agent that only ends them.
+//!
+//! While many tasks wait for their start, starts and ends are reported every 50 ms, so that all roles handle them
+//! in batches.
+//!
+//! `init` is a static program without a C library (`agent/launcher/init`), which the build compiles and the binary
+//! includes.
+//!
 //! Invariants: the event thread never blocks and never starts a process; it alone reaps children;
 //! between vfork and exec only the kernel is called; the result of a task is kept until the agent
 //! confirms it.

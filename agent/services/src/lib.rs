@@ -7,6 +7,11 @@
 //! `private_ports` keeps other hosts from what isn't published.
 //!
 //! Of the agent's own tasks it knows only the private ports, so it also serves while the agent isn't registered.
+//!
+//! Private ports follow from the agent's log, and are closed before a container starts.
+//!
+//! Order: Marathon reports readiness in the same queue as its kills, so a new instance serves before an old one
+//! leaves. DNS hands out a virtual address only after the kernel has its rules.
 
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 

@@ -13,6 +13,15 @@
 //! Knows nothing of tasks, frameworks or status updates: a container has an id, a command, a
 //! sandbox, limits and an end.
 //!
+//! Mounts and network devices belong to the container's namespaces, so the kernel removes them with its last
+//! process. Only files, cgroups and NAT entries are cleaned up. A check or `exec` is a nested container that joins
+//! all namespaces of its parent.
+//!
+//! If a launcher dies, its tasks are followed by pidfd, which also provides their exit status.
+//!
+//! The agent's log says what was accepted, reported and requested; the launcher says what exists. The agent's core
+//! compares the two.
+//!
 //! Invariants: every launch is answered by exactly one `LaunchFailed`, or by one `Started` and then
 //! one `Exited`, unless no launcher can be had, which is said once for all; a `Started` may be missing
 //! where an end was found. An end is told by every life of the agent until it is forgotten, if a

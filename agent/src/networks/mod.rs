@@ -5,6 +5,26 @@
 //! While there is an `obstacle`, frameworks start members on other agents.
 //! The DNS `fallback` reads the journal when the agent has ended.
 //!
+//! Why a host can take no member goes to placement as the entry `network-outage=` of its runtimes.
+//!
+//! ```text
+//! either runtime: attach → address → journal → report → the leader's acknowledgement → journal → rules → link → start
+//! ```
+//!
+//! Concurrent starts share a round trip and an nftables transaction, which also has the addresses of services.
+//!
+//! Then `agent/services/src/members` indexes the view's names by network and app, and DNS answers each member
+//! from the groups that it may reach.
+//!
+//! Admission isn't a hook of the preparation: whose network a name means depends on the runtime, and logs of
+//! earlier releases have no record of one.
+//!
+//! Docker starts a member in an empty network namespace, as a gate that waits for a route and then executes the
+//! command (`plugins/api/src/cluster_networks.rs`). So the daemon needs no plugin, no image and no second
+//! container.
+//!
+//! A task's namespace is that of its role only if the master has marked the task, since agents know no namespaces.
+//!
 //! Invariant: a container gets its link only after the leader has acknowledged it, and after all that the leader
 //! sent before is in the journal and in the kernel. A restarted agent therefore never knows less than a running
 //! container relies on.

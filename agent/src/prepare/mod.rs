@@ -2,6 +2,10 @@
 //!
 //! Start at [`Preparer`], which takes each container through a list of [`hook`]s. What they return are
 //! [`crate::additions`] to the container's description, so a hook knows no runtime. Unlike isolators, hooks may wait.
+//!
+//! Hooks can be interrupted. The agent records the end of a preparation before it starts the container, so an agent
+//! that crashes in between prepares again and starts nothing twice. What was prepared is released when the
+//! container's end is on record.
 
 mod hook;
 mod plugins;

@@ -6,6 +6,9 @@
 //! processes: copies are then `delegated` to the runtime, and connections go to the container's address.
 //!
 //! Knows nothing of HTTP or ACLs. Invariant: neither reaches more than a command in the container could.
+//!
+//! A copy runs on a thread with the rights of the task's user, or in a helper process if the container has a user
+//! namespace.
 
 mod delegated;
 mod files;

@@ -6,6 +6,16 @@
 //! [`moves`] copy it without a claim. The agent [`reports`] its [`copies`] to the leader, keeps the [`trash`], and replaces
 //! [`dead_mounts`].
 //!
+//! Missing data is an error once the agent has confirmed the creation. A new directory appears by one rename, with
+//! the image's files (`agent/images/src/seed.rs`).
+//!
+//! Releases follow from comparing the leader's list of the agent's claims with its containers, so no crash leaves a
+//! claim behind. The other way round, an agent ends the tasks of a volume that the leader knows and that it has no
+//! claim on.
+//!
+//! Export and import are sessions like a copy, which claim the volume with a grant that the user has fetched. An
+//! import is one more way to make the new directory.
+//!
 //! Invariants: a volume is mounted only under a claim, and a claim is released only after the unmount. Data is deleted
 //! only on the leader's order. Each volume has a lock of its own, so one that hangs delays no other.
 

@@ -3,6 +3,8 @@
 //! `native` shows all jobs. `chronos` and `metronome` translate their documents to the core's
 //! definitions, and each shows only the jobs that were made through it. [`meros_service`] does the
 //! rest. Start at [`run()`].
+//!
+//! A request is a function that runs on the core's thread, so reading and changing a job is one step.
 
 mod admission;
 mod config;

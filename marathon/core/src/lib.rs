@@ -12,6 +12,14 @@
 //! [`reconciler`] (what to start and stop) → [`instances`] (what is to run) → [`launch_queue`] (what waits) → [`offers`] and [`meros_placement`]
 //! (where) → `tasks` (their `TaskInfo`) → [`health`] (whether it works).
 //!
+//! Apps and pods are both a `RunSpec` in one immutable `Root`; an instance of a pod has a task for each container.
+//! The API computes a change from a snapshot, and the core takes it only if that part of the root is unchanged. The
+//! difference of two roots gives the deployment's plan, and the record from which earlier versions of groups are
+//! rebuilt.
+//!
+//! Instances, revisions, running deployments and the launch queue are components with private fields. Reservations
+//! follow from what each offer shows (`marathon/core/src/volumes`).
+//!
 //! Invariants: a launch is on record before it is accepted; no two tasks have one id; nothing is
 //! launched beyond an app's goal and its over-capacity; two deployments never change one app.
 

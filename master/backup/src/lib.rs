@@ -8,6 +8,10 @@
 //! format 2: the body has parts, each after its length as u64: the snapshot, then the store's chunks
 //! format 3: the same parts, encrypted, after a first one whose own parts are the master's keys
 //! ```
+//!
+//! Backups copy the store and then the registry. A restored or recovered master can't know what was handed out
+//! since, so ids and revisions skip ahead by the clock, and all leases end. With a recovery key, the whole backup
+//! is encrypted to its public half, and includes the keys that masters keep outside their logs.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 

@@ -9,6 +9,16 @@
 //!
 //! It knows nothing of the contents of entries.
 //!
+//! Leader lease: a leader that was paused, partitioned or delayed by its disk may have been replaced without
+//! knowing it. Its effects are therefore released only while it holds a lease. A member that has heard from a
+//! leader elects no other for one election timeout, so a majority's replies to one heartbeat grant a lease of
+//! nearly that length. The leader renews it twice in that time. Without a lease its effects wait until it has one
+//! again or another master leads.
+//!
+//! Membership: a new master first receives all entries and then its vote. Members join and leave one at a time. The
+//! leader of the store keeps that group's members equal to the registry's, and transfers its leadership to the
+//! registry's leader.
+//!
 //! Invariants over all members: there is at most one leader per term; committed entries are never
 //! lost, and equal on all members; a membership change adds or removes one member. A leader knows
 //! until when it is certainly the only one ([`election`]).

@@ -7,6 +7,22 @@
 //! When the leader [`launches`] a task, it appends one of the [`grants`] to each reference. The agent shows that
 //! to whichever master leads, and gets the value over its link ([`delivery`]). The core never sees a value.
 //!
+//! ```text
+//! PUT → encrypt → a row beside the object → launch: the leader appends a grant to each reference
+//!   → the agent's hook shows the grant over its stream → value → tmpfs → either runtime
+//! ```
+//!
+//! A grant is a MAC of agent, namespace, reference and version. A new leader knows tasks only from their agents, so
+//! it believes grants and not those reports. The version makes a value immutable, so an agent asks once for many
+//! tasks.
+//!
+//! Use is looked up when a secret is removed, in a snapshot of the leader's tasks and in frameworks' claims.
+//! Launches keep no index.
+//!
+//! Frameworks watch namespaces, secrets and claims into a *mirror* (`frameworks/service`). They derive their claims
+//! from their definitions and compare them with it, so nothing about claims is stored. Marathon refuses a change
+//! until the mirror shows its claim, and the API repeats it.
+//!
 //! Invariant: a key is on the disks of a majority of masters before anything is encrypted with it.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]

@@ -3,6 +3,9 @@
 //! Both sides send Hello first. After that, [`incoming`] converts the agent's messages to inputs of
 //! the core, and [`outgoing`] converts the core's messages to the agent. An invalid message ends
 //! the stream with a warning in the log; the agent reconnects and reports its whole state again.
+//!
+//! Agents that return with their tasks wait outside the core's queue, a few thousand tasks at a time, so that
+//! frameworks' calls pass them.
 
 pub(crate) mod incoming;
 pub(crate) mod outgoing;

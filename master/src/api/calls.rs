@@ -2,6 +2,13 @@
 //!
 //! Contains the checks that need only the call (Mesos: `scheduler::call::validate`). Checks that
 //! depend on subscriptions are in the core.
+//!
+//! Kills and acknowledgements have their own allowance, which launches can't use up. Acknowledgements are answered
+//! before the core handles them: the agent repeats an update whose acknowledgement is lost. The messages of all
+//! calls in progress share a memory limit.
+//!
+//! A long reconciliation is sent in parts, each when the stream has taken the last. Calls that wait in the SDK go
+//! to the master in batches.
 
 mod extension;
 mod operations;

@@ -7,6 +7,8 @@
 //! No master remembers a sign-in in progress, so each step may go to another one. The caller keeps PKCE's verifier,
 //! from which the nonce follows.
 //!
+//! A session names its provider's *epoch*, so one write ends all of them.
+//!
 //! Invariant: an ID token counts only if a master has just received it from the provider's token endpoint.
 
 mod routes;

@@ -24,6 +24,11 @@
 //! This is a separate crate because it shares nothing with the master's core, and builds in
 //! seconds.
 //!
+//! Leases and fencing: a lease expires unless it is renewed, and its rows are deleted with it. Its id is the
+//! revision that created it, so later leaders have higher ids. A transaction can require that its lease is alive,
+//! which rejects writes of a deposed leader. Marathon writes only in this way, and performs no effect before its
+//! write is durable.
+//!
 //! Invariants: a rejected operation changes nothing; the cost of an operation doesn't grow with the
 //! store; each revision is used once.
 

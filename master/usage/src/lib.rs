@@ -5,6 +5,14 @@
 //! agent can't report a task that isn't on it. The result goes to the history, which is [`stored`]
 //! on all masters, and to frameworks that [`watch`]. Users read it by [`query`]. The same rounds
 //! compare use with [`quotas`].
+//!
+//! The leader keeps each agent's last report, in which a task is a salted hash of its ids.
+//!
+//! Restarts and deployments come from the core's changes, because their tasks may be gone before the next snapshot.
+//!
+//! Waiting requests and a canary's traffic reach watchers without a survey.
+//!
+//! Charts are SVG from `proto/web/src/chart`, which a script fetches from the master.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 

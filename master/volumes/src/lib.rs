@@ -5,6 +5,18 @@
 //!
 //! Agents' [`reports`] and users' orders change a name's [`ledger`], which has the trash. After a loss of the masters, a
 //! [`survey`] holds claims back. A volume that one of the [`definitions`] names isn't removed.
+//!
+//! ```text
+//! launch: the leader appends a grant to each reference → the agent's hook: claim at the leader → create → confirm → mount → either runtime
+//! ```
+//!
+//! The claim is the safety, and placement only avoids failed starts. The first claim binds a volume to a work
+//! directory, which proves itself with a key. So the data stays usable under a new agent id, and an agent with an
+//! emptied work directory is refused.
+//!
+//! A workload's memory is a map from names to lineages in its own row
+//! (`frameworks/service/core/src/volume_facts.rs`). A user's acceptance is a field of the new volume that names the
+//! old lineage, so no framework needs a route for it.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 

@@ -6,6 +6,9 @@
 //!
 //! With `--access cluster` it also takes [`api_token`]s and [`Assertions`]. Their holder is a [`Subject`], whose
 //! grants decide instead of the ACLs (`policy`).
+//!
+//! A name tells its namespace, and a task's is that of its role. So no role but the master needs objects to decide,
+//! and no framework can forge one.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 

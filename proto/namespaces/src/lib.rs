@@ -3,6 +3,13 @@
 //! The master asks [`Rules::judge`] at ACCEPT, for every framework. Marathon and the batch framework ask the same
 //! before they store a definition. What can't be told from a `TaskInfo`, such as where a name resolves to, is left
 //! to the agent: [`Rules::confine`] marks the task for that.
+//!
+//! ```text
+//! object → the leader's core: quota of the role; at ACCEPT judge → mark → agent: nobody, user namespace, guarded fetches
+//! ```
+//!
+//! The master's core judges with the role of the offers, which no framework can forge. It sends a marked task only
+//! to agents that say they obey the mark.
 
 mod spec;
 

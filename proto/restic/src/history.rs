@@ -8,6 +8,8 @@
 //! | `created`, `restored` | those of the [`Policy`] |
 //! | `empty`, `unprepared` | `true`: it has no data, or the command before it was skipped |
 //! | `replaced-since`, `shrunk-since`, `restored-since` | the last sound snapshot before that change |
+//!
+//! restic deletes only the ids that it is given.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,13 @@
 //! The steps of a volume's move to another agent: begin, copy, stop the tasks, copy the rest, switch.
 //!
+//! A move is a field of the volume's status, and a duty of its agent. That source shows the target a ticket, which
+//! the leader checks, and sends what differs from the target's listing of checksums (`proto/archive/src/changes`).
+//! Their reports advance the move: the leader refuses claims, the source ends the tasks, and a round that begins
+//! without claims is the last.
+//!
+//! In a drain a move stops nothing, and goes on when the claim has ended. So only frameworks know budgets. The
+//! command chooses targets among those that Marathon names.
+//!
 //! Invariants: the copy has an id of its own, which the switch makes the volume's. So no earlier copy is ever found
 //! again. Only the end of a move lets tasks start again, so a source without claims stays as it is under that id.
 

@@ -2,6 +2,9 @@
 //!
 //! An agent knows its own writers, and sends a [`WriterReport`] before it gives the volume to another one. The status
 //! adds the mode and the writers of other agents. It lists writers only while the volume has a limit.
+//!
+//! An agent admits a volume's writable mounts one at a time. Marathon reads the writers from the status, to wait
+//! instead of failing, and to stop first.
 
 use std::fmt;
 

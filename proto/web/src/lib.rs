@@ -8,6 +8,13 @@
 //! Pages only read. A [`Button`] or an [`Editor`] calls the role's public API from the browser, so
 //! validation, authorization and the audit log are those of any other client.
 //!
+//! `/ui/changes` says that something changed, without saying what; the browser then fetches its page again and
+//! applies the difference. `--watch` uses the same stream. An app's state is derived once
+//! (`marathon/src/api/status.rs`), for the pages and for `/v2/statuses`, which the command line reads. Scripts and
+//! styles are in `proto/web/assets`, and need no build step.
+//!
+//! Parts that only the master knows, such as output, are added by a script.
+//!
 //! Invariant: users' text reaches HTML only through `maud`, which escapes it.
 
 #![allow(missing_docs, reason = "an internal crate")]

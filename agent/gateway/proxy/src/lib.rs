@@ -9,6 +9,9 @@
 //!
 //! Knows nothing of masters or of rights, and opens no port.
 //!
+//! Workers share one table, which updates change in place, and choose instances under a lock of the app. An idle HTTP/1
+//! connection has no hyper state.
+//!
 //! Invariant: a request reaches a second instance only if the first can't have acted on it, or if its method is
 //! idempotent.
 

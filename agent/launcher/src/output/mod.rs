@@ -6,6 +6,10 @@
 //! output waits in the pipe, and the next launcher finds that in the work directory (`pipes`).
 //! `task` copies the output of one task, and [`Outputs`] that of all.
 //!
+//! Both runtimes write through `proto/runtime/src/task_output`, which records times beside the raw files. `meros
+//! logs` reads these files and merges them by those times, so it works with any agent. To follow them it listens to
+//! the agent's `/files/changes` and the master's event stream.
+//!
 //! Invariants: what can't be written to the sandbox is dropped, so a full disk blocks no task; a
 //! pipe is read until its last writer has closed it, and is removed then.
 

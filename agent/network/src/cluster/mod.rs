@@ -5,6 +5,9 @@
 //! to containers, and the `tunnel` to other hosts. The `guard` notices what another program has removed,
 //! and `probes` what is lost between hosts. The `sweeper` removes what ended members leave.
 //!
+//! A change costs one nft transaction of its own size. After a restart, an error or a loss that the kernel
+//! announces, everything is written anew. The tests compare the kernel's verdicts with `policy::judge`.
+//!
 //! Invariant: a packet is forwarded to or from a member only if the filter has marked it. See `routing`.
 
 mod network;

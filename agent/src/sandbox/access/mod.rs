@@ -4,6 +4,9 @@
 //! them. So the folder above them is a `gate`, which only the agent can pass. Containers don't need
 //! it, because they have mounts. A task on the host's file system does, so its user is admitted
 //! with an entry in the gate's `acl`. `upgrade` closes the gates that earlier releases left open.
+//!
+//! Without root, a helper process enters the user namespace to handle the files of subordinate ids
+//! (`agent/images/src/owner.rs`).
 
 mod acl;
 mod gate;

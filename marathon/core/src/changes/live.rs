@@ -1,4 +1,7 @@
 //! What a change of the root means for autoscaled apps, and changes of live settings during a deployment.
+//!
+//! Live settings (`routes`, `autoscale`, a canary's traffic) belong to no revision, and change beside a running
+//! deployment.
 
 use std::collections::BTreeMap;
 use std::mem::take;

@@ -6,6 +6,8 @@
 //! [`plan`] says which actions lead from one root to another, `takeover` adds what earlier
 //! deployments left unfinished, `order` says which action may begin, `progress` drives them and
 //! publishes Marathon's steps, and `rollback` undoes a deployment.
+//!
+//! Volumes of removed apps are destroyed only after the deployment's end.
 
 mod order;
 pub mod plan;

@@ -1,4 +1,7 @@
 //! Instances come into being, change, and go: the only places that write them.
+//!
+//! Large changes store only an instance's launch, its start and its end. A new leader derives the states between
+//! them from the definitions and from reconciliation.
 
 use std::sync::Arc;
 

@@ -4,6 +4,19 @@
 //! decides, `candidate` orders the offers for an app, `spread` waits for better agents, `resources`
 //! says what fits, `demand` has the master make room,
 //! and [`explain`] and [`blockers`] say why an instance waits.
+//!
+//! Agents are ranked by preferences and by the app's instances there.
+//!
+//! When an instance would join another one, a *survey* lists the agents of the master's feed that could take it.
+//! Each offer then gets only its share, and offers that were passed over are requested again if better agents drop
+//! out. The sum of all surveys is limited.
+//!
+//! *Launch tokens* bound the launches under way. While they are out, a few apps are served at a time, on few
+//! agents, and the other offers are refused so that they come back at an even pace. So a large deployment's
+//! messages, rows and tasks stay close together.
+//!
+//! Changes of waiting apps are numbered, and the rest of each agent's last offer is remembered with the number at
+//! which it was compared. So an app meets an offer again only if one of them has changed.
 
 mod affinity;
 pub mod blockers;

@@ -12,6 +12,16 @@
 //!
 //! It runs whenever something has happened to an app, with or without a deployment, and remembers
 //! nothing of what it did. So a new leader continues from the instances that it finds.
+//!
+//! The stable revision, approvals and pauses are stored with the app, so they outlast a forced change. The
+//! allowance is a pure function of them.
+//!
+//! An instance that its restart policy doesn't restart stays without a task, and still counts, so that nothing
+//! replaces it. It is *complete* and counts as up, or it has *given up* and counts as unhealthy.
+//!
+//! An eviction marks one instance for a drain, rebalancing or preemption. Its successor isn't counted until the
+//! instance stops, so updates and scaling need not know of it. The disruption budget, which does count successors,
+//! decides when it stops.
 
 mod allowance;
 mod canary;

@@ -3,6 +3,8 @@
 //! Nothing is stored: a new leader compares its apps with the mirror. The rules are an app's `routes`, and those that
 //! `haproxy` reads from marathon-lb's labels.
 //!
+//! A canary with a share isn't launched until the mirror shows that share.
+//!
 //! Invariant: a route with another owner is never written or removed.
 
 mod haproxy;

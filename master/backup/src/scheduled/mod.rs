@@ -3,6 +3,21 @@
 //! The [`schedule`] starts a [`run`] when a backup's status says that it is due. That sends the backup's [`repository`]
 //! to the [`agents`] of its volumes. Users' [`routes`] make a backup due, list its snapshots, or [`restore`] one.
 //! To [`verify`] a backup works like a run, and the two take turns.
+//!
+//! ```text
+//! a backup's status is due → the leader's order → agent: read the history → claim → before → measure → restic → after → retention → status
+//! ```
+//!
+//! Only the end of a run changes when it is due, so a new leader repeats an unfinished one.
+//!
+//! An order is one request, whose work ends with its connection. The command after a snapshot is on record before
+//! the one before it starts.
+//!
+//! Each backup has its own repository, named by its key. So no namespace can name another's snapshots, and no two
+//! schedules compete for a lock.
+//!
+//! A restore writes a folder under a new id, and one change makes that the volume's, as in a move. The lost volume
+//! exists until then, so its tasks wait.
 
 mod agents;
 mod handle;

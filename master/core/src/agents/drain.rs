@@ -10,6 +10,9 @@
 //! The registry stores the order with its deadline, and everything else follows from that each time
 //! the agent registers. An agent counts as drained only after it has answered a ping on its current
 //! link, since a registration may have been sent before a task was launched.
+//!
+//! An agent that is marked gone, or whose machine goes down for maintenance, ends its tasks and exits, and starts
+//! as a new agent.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

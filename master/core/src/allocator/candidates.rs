@@ -6,6 +6,15 @@
 //! moment, so that the agent is offered whole instead of in small pieces.
 //!
 //! In a large cluster a client that revives is first offered samples. Most need no more, and suppress their offers.
+//!
+//! Resources that a framework declined or left over are not offered to it again within `--allocation-interval`,
+//! unless the agent gains other free resources or the framework revives. Other frameworks are offered them at once.
+//! A second REVIVE within the interval waits for its end, unless the framework has earned it by using an offer
+//! (`allocator/revivals.rs`).
+//!
+//! An agent whose tasks end one after the other is offered after 5 ms without another end, or after 20 ms.
+//!
+//! Resources held back by quotas are considered again when more becomes free, once an interval.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -14,6 +14,24 @@
 //! ([`agent_resources::FreeResources`]) and of a client ([`node::Node`]) is contiguous, and each
 //! role caches its first client ([`sibling_queue::QueueEntry`]).
 //!
+//! There is no timer: an allocation round follows each batch of inputs and considers only agents that gained
+//! resources and frameworks that want more.
+//!
+//! Order: hierarchical dominant resource fairness (DRF). Roles form a tree sorted by weighted dominant share; the
+//! lowest share is offered first. With `--role_sorter=random` siblings are sorted by random times instead, and the
+//! tree stays the same.
+//!
+//! Eligibility: one function decides what a framework may have of an agent, or gives the reason why not. Rounds and
+//! `meros why` both use it.
+//!
+//! Oversubscription: an agent may lend revocable resources in addition to its own. The agent decides how much, and
+//! ends tasks on them when its host is overloaded. If it lends less than is in use, none are free. With `--reclaim`
+//! the master periodically finds frameworks above their fair share while others are below theirs, and asks for
+//! resources back.
+//!
+//! The model in the allocator's `tests` folder implements the same rules a second time, slowly and simply. Random
+//! histories must give the same results in both.
+//!
 //! Invariants: on every agent, free + allocated == total for each resource, unless it is
 //! overcommitted; the allocations of its clients add up to what is allocated. No role is ever
 //! allocated more than its quota limit.

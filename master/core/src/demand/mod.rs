@@ -18,6 +18,15 @@
 //!
 //! Cost: all agents are searched when a demand changes, and one agent when a task ends there.
 //! Without demand there is no work, and with demand that fits nowhere none while nothing happens.
+//!
+//! Places need no race to be won: the master holds a task's resources from its end on, and the framework claims or
+//! releases them in the round in which it learns of the end.
+//!
+//! Victims are ended by their frameworks, which may refuse. So several victims of one hold first get an inquiry,
+//! which ends nothing.
+//!
+//! `frameworks/service/core/src/demand.rs` reports for Marathon and the batch framework. `docs/priorities.md` has
+//! the rules.
 
 mod report;
 mod shape;

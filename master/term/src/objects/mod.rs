@@ -3,6 +3,10 @@
 //! Every master keeps all objects in memory ([`cache`]), whichever master leads.
 //! A change is decided on that cache and commits only if no other came in between ([`transaction`]), so rules
 //! that span objects need no locks of their own.
+//!
+//! Objects never pass through the thread that makes offers. Changes go to the store's leader, one commit at a time.
+//!
+//! An object is stored as the JSON that the API shows, so a kind has one representation.
 
 mod allowance;
 mod cache;

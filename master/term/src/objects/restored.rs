@@ -2,6 +2,8 @@
 //!
 //! Both happen while no master runs, so they leave a file. The master's next start turns that into the [`Pause`],
 //! before it answers any request.
+//!
+//! Backups, ACME and the batch framework's schedules wait while that exists.
 
 use std::path::Path;
 use std::{fs, io};

@@ -15,6 +15,11 @@
 //! The log is truncated up to where the database is durable. So the database is the only snapshot. A
 //! master that lacks too much of the log receives it row by row ([`database_transfer`]). So does one
 //! whose database is damaged ([`repair`]).
+//!
+//! An operation is in the log before it is applied, and applied before it is answered.
+//!
+//! Reads are linearizable: the leader first confirms with a majority that it still leads, once for all waiting
+//! readers. A single master needs no confirmation.
 
 mod allowance;
 mod database;

@@ -3,6 +3,12 @@
 //! The database holds only what committed entries have led to. This member's id, vote and log stay as they are, so it
 //! keeps all its promises to the group. Any copy will do that reaches the start of its log; it skips entries that the
 //! copy includes. The member doesn't run in the meantime.
+//!
+//! Opening the database verifies `redb`'s checksums of all pages, and checksums in memory cover each later
+//! read (`proto/integrity`).
+//!
+//! A master that finds damage starts again within its process. A damaged log can't be repaired this way, and stops
+//! the master.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -10,6 +10,19 @@
 //! certificate, and that signature is sent along with certificates of the new one, so members that
 //! know only the old one still accept them. Masters trust both until the last certificate of the
 //! old one has expired. Connected agents get new certificates immediately.
+//!
+//! A host joins with a token that identifies the authority by its digest, and receives a certificate that states
+//! its role, master or agent, independent of its address. From then on masters communicate with each other and with
+//! agents only over TLS.
+//!
+//! Certificates of agents and gateways have no host names. An agent's names its *holder*, which stays the same
+//! through renewals, and the registry binds each agent id to the holder that registered it
+//! (`master/core/src/registry/holders.rs`). The agent then has its id put into the certificate, before it starts a
+//! task. Marking it gone revokes the holder. Marathon and the batch framework get certificates for their roles in
+//! the same way (`proto/runtime/src/tls/membership.rs`). Roles call each other through
+//! `proto/runtime/src/client/role.rs`, which names the expected peer. Expiring join tokens are signed, not stored.
+//!
+//! A cluster without `--init` has one master and no certificates, like a Mesos cluster.
 
 mod authority;
 mod enrolment;

@@ -4,6 +4,11 @@
 //! [`membership`] renews. [`connect`] connects to other members, [`accept`] accepts TLS and plain text on
 //! a port, also with a [`supplied`] certificate, and [`framed`] has connections for threads. Members don't
 //! check host names: a [`certificate`] states the [`Party`] of its owner instead.
+//!
+//! Frameworks and tools can use plain text on the same port unless `--tls require` is set: the first byte of a
+//! connection tells which it is. Each host has the authority's certificate in a file for them. All masters seal TLS
+//! session tickets with a shared secret, so that thousands of agents can move to a new leader without full
+//! handshakes.
 
 pub mod accept;
 pub mod certificate;

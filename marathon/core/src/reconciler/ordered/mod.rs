@@ -4,6 +4,8 @@
 //! `steps` connects both with the instances. Only the app's *size* is stored: the numbers below it are
 //! restarted whenever they end, and it moves towards the wanted number of instances in order.
 //!
+//! The command before a stop goes to the agent in a framework message, and runs there like a health check.
+//!
 //! Invariant: one instance holds a number, and with it the number's volumes. It has one task at a time, and is
 //! forgotten only when that is known to have ended, or when a user gives it up. So no number runs twice.
 

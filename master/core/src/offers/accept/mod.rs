@@ -4,6 +4,11 @@
 //! nothing is done. Operations are applied in order to the remaining resources, the [`OfferPool`].
 //! Invalid operations are skipped. Errors are reported on the event stream, because the call was
 //! already answered.
+//!
+//! RESERVE, CREATE, GROW_VOLUME and their opposites convert resources into others (`proto/src/resources`). The
+//! master applies the conversion to the offer, to its accounts and to its view of the agent, and continues without
+//! waiting. The agent applies it to what it has. If it can't, the master's view was wrong: the agent closes the
+//! stream, ignores what still arrives on it, and registers again with its actual state.
 
 mod in_executor;
 mod launch;
