@@ -6,33 +6,27 @@
 //! refuses it, without having to know this host. Source ports wouldn't do: clients behind NAT use all of them.
 //!
 //! Containers on bridges get another such TTL, by which members' private ports refuse them on any host.
-//!
-//! All other connections to the host port of another host's member are *relayed*: those of the host's own programs,
-//! of published ports and of bridges. They take the tunnel with the addresses and the TTL that they would have on the
-//! LAN, so the other host judges them alike, and no client needs to know of the tunnel.
 
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
 use super::cache;
+use super::relays::CLIENT_PORTS;
 use super::script::{DESTINATION, listed};
 use crate::cluster::layout::Layout;
 use crate::cluster::records::{ANSWERING_SET, TRIED_SET, UNENCRYPTED_MAX, UNENCRYPTED_SET};
 use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
 use crate::order::{
-    ALLOWED, BALANCED, BRIDGED_TTL, BRIDGED_TTLS, FORWARDED, HOST_PORTS, LEAVING, MEMBER_SOURCES,
-    MEMBER_TTL, MEMBER_TTLS, OWN_MARK, OWN_RELAYS, POLICY, PUBLIC, RELAYED, SOURCE_CHECK,
-    TRACE_TTL, TUNNELLED,
+    ALLOWED, BALANCED, BRIDGED_TTLS, FORWARDED, HOST_PORTS, LEAVING, MEMBER_SOURCES, MEMBER_TTL,
+    MEMBER_TTLS, OWN_MARK, POLICY, PUBLIC, RELAYED, SOURCE_CHECK, TUNNELLED,
 };
 
 pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
 /// Each chain on a hook costs every packet time, so services add their rules to this one.
 pub(super) const FORWARD_CHAIN: &str = "forwarded";
 pub(in crate::cluster) const BRIDGE_VERDICT: &str = "jump from_bridge";
-/// From the first port that Linux gives to clients.
-const CLIENT_PORTS: &str = "32768-65535";
 
 pub(in crate::cluster) struct Skeleton<'a> {
     pub(in crate::cluster) layout: &'a Layout,
@@ -112,84 +106,6 @@ impl Skeleton<'_> {
             }}
             {strangers}\n"
         )
-    }
-
-    /// Only new connections are relayed, since NAT has tied the others to their device.
-    ///
-    /// A peer may still relay to the port of a member that has ended. That is treated as if it came over the LAN,
-    /// so the client is refused at once. A member's answer to a connection that this host has forgotten is dropped:
-    /// it would begin one in the other direction, whose replies take the LAN. ICMP errors quote the payload, so they take the tunnel.
-    fn relaying(&self) -> String {
-        let (pools, address) = (listed(&self.layout.pools), self.address);
-        let relayed_or_balanced = RELAYED | BALANCED;
-        let from_peer = match self.layout.is_encrypted {
-            true => format!(
-                "ct original ip daddr != {address} drop
-                ip daddr != {pools} ip saddr . meta l4proto . th sport @relayed_ports drop
-                ip daddr != {pools} meta l4proto udp fib daddr type local ct mark set ct mark | {RELAYED}
-                ip daddr != {pools} accept
-                meta l4proto udp update @{ANSWERING_SET} {{ ip daddr . udp dport }}
-                ct mark set ct mark | {RELAYED}"
-            ),
-            false => "drop".to_owned(),
-        };
-        format!(
-            "chain relay_new {{
-                ct status confirmed return
-                ip daddr . meta l4proto . th dport @relayed_ports ct mark set ct mark | {RELAYED}
-            }}
-            chain relay {{
-                jump relay_new
-                ct mark & {RELAYED} != 0 meta mark set meta mark | {TUNNELLED}
-            }}
-            chain relay_own {{
-                type route hook output priority {OWN_RELAYS}
-                ct direction original ip daddr @peers jump relay
-                meta l4proto icmp ct mark & {relayed_or_balanced} == {RELAYED} ip daddr @peers jump relay
-            }}
-            chain from_bridge {{
-                ct direction original meta l4proto {{ tcp, udp }} ip daddr != 224.0.0.0/4 \
-                    ip ttl > {TRACE_TTL} ip ttl set {BRIDGED_TTL}
-                jump relay
-            }}
-            chain from_peer {{
-                {from_peer}
-            }}\n"
-        )
-    }
-
-    /// If the member's own host has forgotten a relayed connection, an answer would leave as a new one, over the LAN.
-    /// It is dropped, and the client's next packet restores the connection.
-    ///
-    /// Members also begin UDP flows from the port on which they listen, as gossip does. So a datagram counts as an
-    /// answer only if it goes to a client's port, from a port to which peers have relayed. The clients of a load
-    /// balancer can have any port, so `inward` gives them one of those.
-    fn late_answers(&self) -> String {
-        let rules = match self.layout.is_encrypted {
-            true => format!(
-                "ct status confirmed,dnat return
-                meta l4proto udp ct mark & {RELAYED} != 0 return
-                tcp flags & syn == 0 ip saddr . meta l4proto . th sport @published drop
-                udp dport {CLIENT_PORTS} ip saddr . udp sport @{ANSWERING_SET} drop"
-            ),
-            false => String::new(),
-        };
-        format!(
-            "chain to_peer {{
-                {rules}
-            }}\n"
-        )
-    }
-
-    /// What [`late_answers`](Self::late_answers) lets pass may be an answer all the same, so the agent reports it.
-    fn record_unencrypted(&self) -> String {
-        match self.layout.is_encrypted {
-            true => format!(
-                "meta l4proto udp ct direction original ct mark & {RELAYED} == 0 ip daddr @peers \
-                    ip saddr . meta l4proto . th sport @published update @{UNENCRYPTED_SET} {{ ip daddr . udp dport }}"
-            ),
-            false => String::new(),
-        }
     }
 
     /// The chain of a member's class ends with a verdict. It jumps to `to_others` or `from_others` for what
