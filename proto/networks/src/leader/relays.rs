@@ -12,8 +12,10 @@ pub(super) struct Relays {
     is_allowed: bool,
     /// The hosts that relay. It is empty unless that is allowed and the tunnel is encrypted.
     hosts: BTreeMap<HostId, HostPorts>,
-    /// Those of them that have a port.
+    /// Those of them that have a port, or have had one for UDP.
     targets: BTreeSet<HostId>,
+    /// The latter. Clients send datagrams between two members too, so hosts go on relaying to a vacant port.
+    udp_targets: BTreeSet<HostId>,
 }
 
 /// The host ports of a host's members.
@@ -44,8 +46,14 @@ impl Relays {
     fn set(&mut self, host: &HostId, ports: Option<HostPorts>) {
         self.hosts.remove(host);
         self.targets.remove(host);
-        let Some(ports) = ports else { return };
-        if ports != HostPorts::default() {
+        let Some(ports) = ports else {
+            self.udp_targets.remove(host);
+            return;
+        };
+        if !ports.udp.is_empty() {
+            self.udp_targets.insert(host.clone());
+        }
+        if !ports.tcp.is_empty() || self.udp_targets.contains(host) {
             self.targets.insert(host.clone());
         }
         self.hosts.insert(host.clone(), ports);

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use meros_proto::networks::{Assignment, Member, Peer, PeerUpdate, Refusal, Update};
+use meros_proto::networks::{Assignment, Member, Peer, PeerUpdate, Refusal, Tunnel, Update};
 
 use super::admission::bytes_of;
 use super::pending::{Pending, Stale};
@@ -95,11 +95,13 @@ impl Leader {
             return gone(peer);
         };
         let subnets = host.subnets.iter().copied().map(prefix_of).collect();
-        let relayed = self.relays.ports_for(id, peer).cloned().unwrap_or_default();
+        let relayed = self.relays.ports_for(id, peer);
+        let tunnel = host.tunnel.clone().map(|it| Tunnel { relays: relayed.is_some(), ..it });
+        let relayed = relayed.cloned().unwrap_or_default();
         let mut update = PeerUpdate {
             host: peer.to_string(),
             peer: Some(Peer {
-                tunnel: host.tunnel.clone(),
+                tunnel,
                 subnets,
                 relayed_tcp_ports: relayed.tcp.into_iter().collect(),
                 relayed_udp_ports: relayed.udp.into_iter().collect(),
