@@ -13,7 +13,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-archive", &[]),
     ("meros-integrity", &[]),
     ("meros-networks", &["meros-proto"]),
-    ("meros-agent-network", &["meros-networks", "meros-proto"]),
+    ("meros-agent-network", &["meros-networks", "meros-proto", "meros-runtime"]),
     (
         "meros-objects",
         &["meros-namespaces", "meros-networks", "meros-proto", "meros-secrets", "meros-volumes"],

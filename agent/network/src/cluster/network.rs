@@ -148,7 +148,7 @@ impl ClusterNetwork {
             return Ok(());
         };
 
-        let (ruleset, barriers) = self.write_table(view, &layout, was_installed)?;
+        let (ruleset, barriers) = self.write_table(view, &layout, &in_use, was_installed)?;
         routing::set_rules(&self.netlink, Some(&layout))?;
         routing::set_gateway(&self.netlink, Some(layout.gateway))?;
         for (address, index) in links {
@@ -265,7 +265,7 @@ impl ClusterNetwork {
             && !self.config.address.is_loopback()
         {
             problems.extend(installed.problems(&self.probes, self.mtu));
-            problems.extend(problems::unencrypted(&self.probes.unencrypted()));
+            problems.extend(problems::unencrypted(&self.probes.leaks()));
         }
         let unusable = self.overlaps.unusable.iter().copied().map(prefix_of).collect();
         Condition { problems, mtu: self.mtu, unusable }
@@ -296,6 +296,7 @@ impl ClusterNetwork {
         &mut self,
         view: &View,
         layout: &Layout,
+        in_use: &[Ipv4Addr],
         was_installed: bool,
     ) -> io::Result<(Ruleset, Barriers)> {
         let Config { address, port: tunnel_port, publish_address, .. } = self.config;
@@ -307,8 +308,7 @@ impl ClusterNetwork {
         let services = self.services.whole_script(layout.gateway);
         let mut barriers = Barriers::default();
         let script = skeleton + &ruleset.take_script() + &barriers.update(view) + &services;
-        let running = links::existing()?.into_iter();
-        let mapped = running.flat_map(|(address, _)| ruleset.mapped_udp_ports(address)).collect();
+        let mapped = in_use.iter().flat_map(|it| ruleset.mapped_udp_ports(*it)).collect();
         self.table.write(&(script + &records::script_to_keep(mapped, is_lost)?))?;
         self.sweeper.forget_service_flows(self.services.take_departed());
         let stale = ruleset.take_stale_flows();

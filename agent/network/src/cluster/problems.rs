@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 
 use super::probes::Fault;
+use super::records::Leaks;
 use super::tunnel::OVERHEAD_BYTES;
 
 const HOSTS_NAMED_MAX: usize = 5;
@@ -38,16 +39,23 @@ pub(super) fn describe(
 }
 
 /// It names no member, since users of all namespaces see it.
-pub(super) fn unencrypted(ports: &BTreeSet<SocketAddrV4>) -> Option<String> {
-    named(ports).map(|ports| {
+pub(super) fn unencrypted(leaks: &Leaks) -> impl Iterator<Item = String> {
+    let sent = named(&leaks.sent_to).map(|ports| {
         format!(
             "In the last hour, members sent unencrypted UDP to {ports} from ports on which they listen. \
              To encrypt it, give a client there a port from 32768 on, or put a server into a network and use its name."
         )
-    })
+    });
+    let received = named(&leaks.received_from).map(|hosts| {
+        format!(
+            "In the last hour, unencrypted packets for members came from {hosts}, and were dropped. \
+             Check that the agent there runs, and that no program runs `nft flush ruleset` there."
+        )
+    });
+    sent.into_iter().chain(received)
 }
 
-fn named(hosts: &BTreeSet<SocketAddrV4>) -> Option<String> {
+fn named<T: ToString>(hosts: &BTreeSet<T>) -> Option<String> {
     let first = Vec::from_iter(hosts.iter().take(HOSTS_NAMED_MAX).map(ToString::to_string));
     match hosts.len() {
         0 => None,

@@ -1,4 +1,4 @@
-//! Reads the sets in which the filter records traffic. It uses netlink, since nft would be a process each time.
+//! The filter's sets whose elements expire. They are read through netlink, since nft would be a process each time.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,6 +20,10 @@ pub(super) const ANSWERING_SET: &str = "answering";
 /// The UDP ports of peers to which members have sent from a mapped port, outside the tunnel.
 pub(super) const UNENCRYPTED_SET: &str = "unencrypted";
 pub(super) const UNENCRYPTED_MAX: usize = 256;
+/// The peers that have sent payload to a member outside the tunnel, although they should relay.
+pub(super) const EXPOSED_SET: &str = "exposed";
+/// The UDP ports of peers whose member has lately ended. They are still relayed.
+pub(super) const VACANT_SET: &str = "vacant";
 
 /// `NFT_MSG_GETSETELEM` of `NFNL_SUBSYS_NFTABLES`.
 const GET_ELEMENTS: u16 = 0x0a0d;
@@ -35,14 +39,29 @@ struct Request([DefaultNla; 2]);
 
 struct Keys(Vec<Vec<u8>>);
 
+/// What has lately passed outside the tunnel.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Leaks {
+    /// The [`UNENCRYPTED_SET`].
+    pub(super) sent_to: BTreeSet<SocketAddrV4>,
+    /// The [`EXPOSED_SET`].
+    pub(super) received_from: BTreeSet<Ipv4Addr>,
+}
+
 /// `netfilter` is a socket of that protocol.
-pub(super) fn tried(netfilter: &Netlink) -> io::Result<Vec<Ipv4Addr>> {
-    let keys = keys(netfilter, TRIED_SET)?;
+pub(super) fn leaks(netfilter: &Netlink) -> io::Result<Leaks> {
+    let received_from = addresses(netfilter, EXPOSED_SET)?.into_iter().collect();
+    Ok(Leaks { sent_to: ports(netfilter, UNENCRYPTED_SET)?, received_from })
+}
+
+/// The elements of a set of addresses.
+pub(super) fn addresses(netfilter: &Netlink, set: &str) -> io::Result<Vec<Ipv4Addr>> {
+    let keys = keys(netfilter, set)?;
     Ok(keys.iter().filter_map(|key| key.first_chunk::<4>().copied()).map(Ipv4Addr::from).collect())
 }
 
 /// The elements of a set of addresses with ports.
-pub(super) fn ports(netfilter: &Netlink, set: &str) -> io::Result<BTreeSet<SocketAddrV4>> {
+fn ports(netfilter: &Netlink, set: &str) -> io::Result<BTreeSet<SocketAddrV4>> {
     let parse = |key: Vec<u8>| {
         let (address, rest) = key.split_first_chunk::<4>()?;
         Some(SocketAddrV4::new((*address).into(), u16::from_be_bytes(*rest.first_chunk()?)))
@@ -50,23 +69,45 @@ pub(super) fn ports(netfilter: &Netlink, set: &str) -> io::Result<BTreeSet<Socke
     Ok(keys(netfilter, set)?.into_iter().filter_map(parse).collect())
 }
 
-/// Commands that give a new table the ports that the present one has recorded.
+/// Commands that give a new table what the present one has recorded. The timeouts begin anew.
 ///
 /// `mapped` has the UDP ports of running members. If the table was lost, peers may have relayed to any of them.
 pub(super) fn script_to_keep(mapped: BTreeSet<SocketAddrV4>, is_lost: bool) -> io::Result<String> {
     let netfilter = Netlink::of(NETLINK_NETFILTER)?;
-    // There may be no table, or one of a release without these sets.
-    let read = |set| ports(&netfilter, set).unwrap_or_default();
-    let answering = if is_lost { mapped } else { &mapped & &read(ANSWERING_SET) };
-    // One element too many would fail the whole table.
-    let unencrypted = read(UNENCRYPTED_SET).into_iter().take(UNENCRYPTED_MAX).collect();
-    let mut script = String::new();
-    for (set, ports) in [(ANSWERING_SET, answering), (UNENCRYPTED_SET, unencrypted)] {
-        for port in ports {
-            script += &format!("add element {TABLE} {set} {{ {} . {} }}\n", port.ip(), port.port());
-        }
+    let answering = match ports(&netfilter, ANSWERING_SET) {
+        Ok(recorded) if !is_lost => &mapped & &recorded,
+        // The table is that of a release that took no relayed connections.
+        Err(error) if !is_lost && error.kind() == io::ErrorKind::NotFound => BTreeSet::new(),
+        _ => mapped,
+    };
+    let vacant = ports(&netfilter, VACANT_SET).unwrap_or_default();
+    let Leaks { sent_to, received_from } = leaks(&netfilter).unwrap_or_default();
+    let commands = [
+        command("add", ANSWERING_SET, answering.iter().map(key_of)),
+        command("add", VACANT_SET, vacant.iter().map(key_of)),
+        // One element too many would fail the whole table.
+        command("add", UNENCRYPTED_SET, sent_to.iter().take(UNENCRYPTED_MAX).map(key_of)),
+        command("add", EXPOSED_SET, received_from.iter().map(ToString::to_string)),
+    ];
+    Ok(commands.concat())
+}
+
+/// Commands that put ports into the [`VACANT_SET`]. Adding alone would keep an earlier timeout.
+pub(super) fn script_to_vacate(ports: &BTreeSet<SocketAddrV4>) -> String {
+    ["add", "delete", "add"]
+        .map(|verb| command(verb, VACANT_SET, ports.iter().map(key_of)))
+        .concat()
+}
+
+fn command(verb: &str, set: &str, keys: impl Iterator<Item = String>) -> String {
+    match Vec::from_iter(keys).join(", ").as_str() {
+        "" => String::new(),
+        keys => format!("{verb} element {TABLE} {set} {{ {keys} }}\n"),
     }
-    Ok(script)
+}
+
+fn key_of(port: &SocketAddrV4) -> String {
+    format!("{} . {}", port.ip(), port.port())
 }
 
 fn keys(netfilter: &Netlink, set: &str) -> io::Result<Vec<Vec<u8>>> {

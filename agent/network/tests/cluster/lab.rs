@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ipnet::Ipv4Net;
 use meros_agent_network::{ClusterNetwork, Config, DEFAULT_TUNNEL_PORT};
 use meros_networks::{View, prefix_of};
-use meros_proto::networks::{Assignment, Member, Network, Peer, PeerUpdate, Rule, Update};
+use meros_proto::networks::{Assignment, Member, Network, Peer, PeerUpdate, Rule, Tunnel, Update};
 use tempfile::TempDir;
 
 use crate::namespace::{Namespace, until};
@@ -134,7 +134,7 @@ impl Lab {
                 peers: vec![PeerUpdate {
                     host: other.to_string(),
                     peer: tunnel.map(|it| Peer {
-                        tunnel: Some(it),
+                        tunnel: Some(Tunnel { relays: self.relays, ..it }),
                         subnets: subnets(other),
                         relayed_tcp_ports: relayed(false),
                         relayed_udp_ports: relayed(true),

@@ -10,7 +10,7 @@ use meros_proto::networks::PortMapping;
 
 use crate::lab::{Lab, OUTSIDE, PRIVATE_PORT, at};
 use crate::namespace::{Namespace, PATIENCE, until};
-use crate::traffic::{Client, check};
+use crate::traffic::{Client, Server, check};
 
 const PUBLIC_PORT: u16 = 31_080;
 /// No echo server listens on it.
@@ -21,6 +21,7 @@ const VIRTUAL: (Ipv4Addr, u16) = (Ipv4Addr::new(240, 0, 0, 1), 8_001);
 const PUBLISHED_SPARE: u16 = 8_002;
 /// Linux gives it to no client by itself.
 const LOW_PORT: u16 = 7_946;
+const ALL_BUT_SYNS: &str = "not tcp or tcp[tcpflags] != tcp-syn";
 
 /// From the first host to the spare port. Each side sends only when the test says so.
 struct Flow {
@@ -109,7 +110,13 @@ fn clients(paths: &[(&Namespace, (Ipv4Addr, u16))]) -> Vec<Client> {
 
 /// It ends with the first packet that is neither the tunnel's nor ARP.
 fn capture_clear_text(lab: &Lab) -> Child {
-    let filter = "-i host1 -Z root --immediate-mode -n -c 1 ip and not udp port 51871 and not igmp";
+    capture_among(lab, "ip")
+}
+
+fn capture_among(lab: &Lab, packets: &str) -> Child {
+    let filter = format!(
+        "-i host1 -Z root --immediate-mode -n -c 1 ip and ({packets}) and not udp port 51871 and not igmp"
+    );
     let mut command = Command::new("tcpdump");
     command.args(filter.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut capture = lab.lan.enter(|| command.spawn().unwrap());
@@ -217,6 +224,93 @@ fn the_refusal_of_a_datagram_for_an_ended_member_takes_the_tunnel() {
     client.send(b"question").unwrap();
     assert_eq!(client.recv(&mut [0; 8]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
     assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn datagrams_keep_to_the_tunnel_while_their_member_restarts() {
+    let Some(mut lab) = with_server(true) else { return };
+    let (port, member) = ((lab.hosts[1].address, PUBLIC_PORT), lab.members[&at(1, 2)].clone());
+    let capture = capture_clear_text(&lab);
+    let earlier = Client::new(&lab.hosts[0].namespace, port, true);
+    check([&earlier], []);
+
+    for rewrites_table in [false, true] {
+        lab.stop(at(1, 2));
+        lab.publish();
+        if rewrites_table {
+            lab.hosts[0].with(|network, view| network.reconcile(view).unwrap());
+        }
+        let meanwhile = Client::new(&lab.hosts[0].namespace, port, true);
+        check(&lab.clients(at(0, 2), OUTSIDE[0], 80), [&meanwhile]);
+        lab.members.insert(at(1, 2), member.clone());
+        lab.publish();
+        check([&earlier, &meanwhile], []);
+    }
+    assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn a_program_of_the_host_can_take_the_port_of_an_ended_member() {
+    let Some(mut lab) = with_server(true) else { return };
+    lab.stop(at(1, 2));
+    lab.publish();
+    let ([near, far], [container]) = (&lab.hosts, bridged(&lab, 0));
+    let port = (far.address, PUBLIC_PORT);
+    let _server = Server::new(&far.namespace, port);
+    let sources = [&near.namespace, &container, lab.container(at(0, 2))];
+    check(&clients(&sources.map(|source| (source, port))), []);
+}
+
+#[test]
+fn a_connection_waits_for_the_tunnel_if_its_host_has_not_heard_of_the_member() {
+    let Some(mut lab) = with_server(true) else { return };
+    let [container] = bridged(&lab, 0);
+    let port = (lab.hosts[1].address, PUBLIC_PORT + 1);
+    lab.add(at(1, 3), "red").ports =
+        vec![PortMapping { host_port: port.1.into(), container_port: 80, udp: false }];
+    lab.unheard = Some(1);
+    lab.publish();
+
+    let capture = capture_among(&lab, ALL_BUT_SYNS);
+    let early = [&lab.hosts[0].namespace, &container].map(|from| Client::new(from, port, false));
+    check(&lab.clients(at(0, 2), OUTSIDE[0], 80), &early);
+    lab.unheard = None;
+    lab.publish();
+    check(&early, []);
+    assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn a_host_without_its_table_is_refused_and_reported_until_it_relays_again() {
+    let Some(mut lab) = with_server(true) else { return };
+    let port = (lab.hosts[1].address, PUBLIC_PORT);
+    let earlier = clients(&[(&lab.hosts[0].namespace, port)]);
+    check(&earlier, []);
+
+    lab.hosts[0].disturb("nft flush ruleset");
+    let later = clients(&[(&lab.hosts[0].namespace, port)]);
+    check(&clients(&[(&lab.lan, port)]), earlier.iter().chain(&later));
+    let report = format!("unencrypted packets for members came from {},", lab.hosts[0].address);
+    until(&report, || lab.hosts[1].problems().contains(&report));
+
+    lab.hosts[0].repair("the table is back", |host| host.state().contains("table ip meros"));
+    let capture = capture_among(&lab, &format!("host {} or dst port 9", lab.hosts[0].address));
+    check(earlier.iter().chain(&later), []);
+    assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn clients_behind_a_peer_that_is_their_nat_router_reach_a_member() {
+    let Some(lab) = with_server(true) else { return };
+    let ([near, far], laptop) = (&lab.hosts, Namespace::new().unwrap());
+    near.namespace.shell(&format!(
+        "ip link add vpn up type veth peer eth0 netns {}; ip address add 203.0.113.1/24 dev vpn
+        nft delete table ip meros_forwarding
+        iptables -t nat -A POSTROUTING -s 203.0.113.2 -j MASQUERADE",
+        laptop.path()
+    ));
+    laptop.shell("ip link set eth0 up; ip address add 203.0.113.2/24 dev eth0; ip route add default via 203.0.113.1");
+    check(&clients(&[(&laptop, (far.address, PUBLIC_PORT))]), []);
 }
 
 #[test]

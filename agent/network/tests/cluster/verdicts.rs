@@ -112,7 +112,7 @@ fn compare(seed: u64, unencrypted: bool) {
     }
     for host in &mut lab.hosts {
         // Packets fill these two sets.
-        let content = "nft list table ip meros_network | sed -E '/set (judged|tried)/,/^\t}/d' | tr ',{}' '\\n\\n\\n' | sed 's/^[ \\t]*//; s/ *$//' | sort";
+        let content = "nft list table ip meros_network | sed -E '/set (judged|tried)/,/^\t}/d; s/ expires \\w+//g' | tr ',{}' '\\n\\n\\n' | sed 's/^[ \\t]*//; s/ *$//' | sort";
         let updated = host.namespace.shell(content);
         host.with(|network, view| network.reconcile(view).unwrap());
         assert_eq!(updated, host.namespace.shell(content), "updates leave nothing behind");

@@ -6,14 +6,16 @@
 
 use super::script::listed;
 use super::skeleton::Skeleton;
-use crate::cluster::records::{ANSWERING_SET, UNENCRYPTED_SET};
-use crate::order::{BALANCED, BRIDGED_TTL, OWN_RELAYS, RELAYED, TRACE_TTL, TUNNELLED};
+use crate::cluster::records::{ANSWERING_SET, EXPOSED_SET, UNENCRYPTED_SET, VACANT_SET};
+use crate::order::{BALANCED, BRIDGED_TTL, MEMBER_TTL, OWN_RELAYS, RELAYED, TRACE_TTL, TUNNELLED};
 
 /// From the first port that Linux gives to clients.
 pub(super) const CLIENT_PORTS: &str = "32768-65535";
+/// That of a program of a peer, if no router is between the hosts.
+const HOST_TTL: u8 = 64;
 
 impl Skeleton<'_> {
-    /// Only new connections are relayed, since NAT has tied the others to their device.
+    /// A connection that has had an answer keeps its path, since NAT has tied it to its device.
     ///
     /// A peer may still relay to the port of a member that has ended. That is treated as if it came over the LAN,
     /// so the client is refused at once. A member's answer to a connection that this host has forgotten is dropped:
@@ -34,8 +36,10 @@ impl Skeleton<'_> {
         };
         format!(
             "chain relay_new {{
-                ct status confirmed return
+                ct status seen-reply return
+                ct status confirmed ct mark & {TUNNELLED} != 0 return
                 ip daddr . meta l4proto . th dport @relayed_ports ct mark set ct mark | {RELAYED}
+                ip daddr @relaying ip daddr . udp dport @{VACANT_SET} ct mark set ct mark | {RELAYED}
             }}
             chain relay {{
                 jump relay_new
@@ -53,6 +57,29 @@ impl Skeleton<'_> {
             }}
             chain from_peer {{
                 {from_peer}
+            }}\n"
+        )
+    }
+
+    /// Judges what a peer that should relay has sent to a member over the LAN. The peer hasn't heard of the port
+    /// yet, or has lost its table. A SYN has no payload, and is repeated through the tunnel once the peer can.
+    ///
+    /// A peer may also be the NAT router of other hosts, for which it doesn't relay. Their TTLs are lower.
+    pub(super) fn bypasses(&self) -> String {
+        let (address, lowest_bridged) = (self.address, MEMBER_TTL + 1);
+        format!(
+            "chain exposed {{
+                update @{EXPOSED_SET} {{ ip saddr }}
+                drop
+            }}
+            chain bypassing {{
+                ct mark & {BALANCED} != 0 return
+                ct mark & {RELAYED} != 0 meta l4proto {{ tcp, udp }} goto exposed
+                ct status confirmed return
+                ct original ip daddr != {address} return
+                ip ttl != {{ {HOST_TTL}, {lowest_bridged}-{BRIDGED_TTL} }} return
+                tcp flags & syn == syn counter drop
+                meta l4proto udp goto exposed
             }}\n"
         )
     }

@@ -15,6 +15,7 @@ use crate::PortMapping;
 use crate::cluster::layout::{Layout, gateway_of};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::links::link_name;
+use crate::cluster::records;
 
 /// Tells whether a port of this host is private. It must know a member's ports before the view has that member.
 pub type IsPrivate = Arc<dyn Fn(u16) -> bool + Send + Sync>;
@@ -33,6 +34,8 @@ pub(in crate::cluster) struct Ruleset {
     sets: BTreeMap<Group, BTreeMap<Set, usize>>,
     peers: BTreeMap<String, Vec<Entry>>,
     stale_flows: BTreeSet<(u16, Option<SocketAddr>)>,
+    /// UDP ports of peers that have lost their member since the last script.
+    vacated: BTreeSet<SocketAddrV4>,
 }
 
 /// What the table needs of a member.
@@ -64,6 +67,7 @@ impl Ruleset {
             sets: BTreeMap::new(),
             peers: BTreeMap::new(),
             stale_flows: BTreeSet::new(),
+            vacated: BTreeSet::new(),
         };
         ruleset.ledger.add([element("gateways", layout.gateway, "")]);
         view.peers().keys().for_each(|host| ruleset.update_peer(view, host, None));
@@ -98,7 +102,8 @@ impl Ruleset {
     pub(in crate::cluster) fn take_script(&mut self) -> String {
         let differences = self.ledger.take_differences();
         let takes_away = differences.iter().any(|it| it.before.is_some() && it.before != it.after);
-        commands(&differences) + &takes_away.then(cache::replace).unwrap_or_default()
+        let vacated = records::script_to_vacate(&std::mem::take(&mut self.vacated));
+        commands(&differences) + &vacated + &takes_away.then(cache::replace).unwrap_or_default()
     }
 
     /// UDP host ports that lead elsewhere than before, and with each the other host that has it.
@@ -137,6 +142,13 @@ impl Ruleset {
             let new = port_numbers(&peer.relayed_udp_ports);
             let new = new.filter(|port| !known.contains(&u32::from(*port)));
             self.stale_flows.extend(new.map(|port| (port, Some((address, port).into()))));
+            let old = port_numbers(known)
+                .filter(|port| !peer.relayed_udp_ports.contains(&u32::from(*port)));
+            self.vacated.extend(old.map(|port| SocketAddrV4::new(address, port)));
+            // Without a subnet it has no table.
+            if gateway.is_some() && peer.tunnel.as_ref().is_some_and(|it| it.relays) {
+                entries.push(element("relaying", address, ""));
+            }
         }
         self.ledger.add(entries.clone());
         self.peers.insert(host.to_owned(), entries);

@@ -15,7 +15,9 @@ use super::cache;
 use super::relays::CLIENT_PORTS;
 use super::script::{DESTINATION, listed};
 use crate::cluster::layout::Layout;
-use crate::cluster::records::{ANSWERING_SET, TRIED_SET, UNENCRYPTED_MAX, UNENCRYPTED_SET};
+use crate::cluster::records::{
+    ANSWERING_SET, EXPOSED_SET, TRIED_SET, UNENCRYPTED_MAX, UNENCRYPTED_SET, VACANT_SET,
+};
 use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
 use crate::order::{
@@ -44,6 +46,7 @@ impl Skeleton<'_> {
         let chains = [
             self.source_check(),
             self.relaying(),
+            self.bypasses(),
             self.late_answers(),
             self.judgement(),
             self.translation(),
@@ -60,6 +63,9 @@ impl Skeleton<'_> {
                 set published {{ type ipv4_addr . inet_proto . inet_service; }}
                 set private {{ type ipv4_addr . inet_proto . inet_service; }}
                 set relayed_ports {{ type ipv4_addr . inet_proto . inet_service; }}
+                set relaying {{ type ipv4_addr; }}
+                set {VACANT_SET} {{ type ipv4_addr . inet_service; flags timeout; timeout 10m; }}
+                set {EXPOSED_SET} {{ type ipv4_addr; flags dynamic, timeout; timeout 1h; size 65536; }}
                 set {ANSWERING_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 7d; size 65536; }}
                 set {UNENCRYPTED_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1h; size {UNENCRYPTED_MAX}; }}
                 set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
@@ -184,6 +190,7 @@ impl Skeleton<'_> {
                 iifname \"{TUNNELS}*\" goto judge_tunnel
                 {bridge_rules}
                 ct mark & {BALANCED} != 0 jump relay
+                ip daddr {pools} ip saddr @relaying ct direction original jump bypassing
                 ip daddr {pools} iifname != \"lo\" goto judge
             }}\n"
         )

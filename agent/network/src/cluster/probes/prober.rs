@@ -1,21 +1,21 @@
 //! Sends the probes, which are ICMP echo requests, and reads their answers.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use meros_runtime::sync::lock;
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, ipproto, socket_with};
 use tokio::net::UdpSocket;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::verdicts::{Fault, Verdicts};
-use crate::cluster::records::{self, UNENCRYPTED_SET};
+use crate::cluster::records::{self, Leaks, TRIED_SET};
 use crate::netlink::Netlink;
 
 const ROUND: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const IDENTIFIER: [u8; 2] = *b"mr";
 #[derive(Debug, Clone, Default)]
 pub(in crate::cluster) struct Probes {
     verdicts: Arc<Mutex<Verdicts>>,
-    unencrypted: watch::Sender<BTreeSet<SocketAddrV4>>,
+    leaks: Arc<Mutex<Leaks>>,
     /// Is notified when a fault begins or ends.
     pub(in crate::cluster) changes: Arc<Notify>,
 }
@@ -57,18 +57,18 @@ impl Probes {
         found
     }
 
-    /// The ports in the [`UNENCRYPTED_SET`] at the last round.
-    pub(in crate::cluster) fn unencrypted(&self) -> BTreeSet<SocketAddrV4> {
-        self.unencrypted.borrow().clone()
+    /// As of the last round.
+    pub(in crate::cluster) fn leaks(&self) -> Leaks {
+        lock(&self.leaks).clone()
     }
 
     pub(in crate::cluster) fn clear(&self) {
         *self.verdicts() = Verdicts::default();
-        self.set_unencrypted(BTreeSet::new());
+        self.set_leaks(Leaks::default());
     }
 
-    fn set_unencrypted(&self, ports: BTreeSet<SocketAddrV4>) {
-        if self.unencrypted.send_replace(ports.clone()) != ports {
+    fn set_leaks(&self, leaks: Leaks) {
+        if std::mem::replace(&mut *lock(&self.leaks), leaks.clone()) != leaks {
             self.changes.notify_one();
         }
     }
@@ -81,8 +81,8 @@ impl Probes {
         let mut answer = [0; 128];
         loop {
             // Another program may have removed the table.
-            let tried = records::tried(&netfilter).unwrap_or_default();
-            self.set_unencrypted(records::ports(&netfilter, UNENCRYPTED_SET).unwrap_or_default());
+            let tried = records::addresses(&netfilter, TRIED_SET).unwrap_or_default();
+            self.set_leaks(records::leaks(&netfilter).unwrap_or_default());
             let hosts = self.verdicts().begin_round(tried);
             for host in hosts {
                 for request in &requests {
@@ -114,7 +114,7 @@ impl Probes {
     }
 
     fn verdicts(&self) -> MutexGuard<'_, Verdicts> {
-        self.verdicts.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.verdicts)
     }
 }
 
