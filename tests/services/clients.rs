@@ -35,6 +35,16 @@ pub(crate) struct Load {
     thread: JoinHandle<(usize, Vec<String>)>,
 }
 
+/// The end of any child process can interrupt a socket that has a timeout.
+pub(crate) fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+    loop {
+        match socket.recv_from(buffer) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            outcome => return outcome,
+        }
+    }
+}
+
 pub(crate) fn exchange(
     socket: &UdpSocket,
     server: SocketAddr,
@@ -44,7 +54,7 @@ pub(crate) fn exchange(
     socket.connect(server)?;
     socket.send(datagram)?;
     let mut response = vec![0; 4_096];
-    let length = socket.recv(&mut response)?;
+    let (length, _) = receive(socket, &mut response)?;
     Ok(response[..length].to_vec())
 }
 

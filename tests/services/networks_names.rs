@@ -195,7 +195,7 @@ async fn a_services_address_outlasts_its_tasks_the_agent_and_a_flush() {
         socket.set_read_timeout(Some(Duration::from_millis(300)))?;
         socket.connect(server)?;
         socket.send(&[0; 12])?;
-        socket.recv(&mut [0; 12])
+        crate::clients::receive(&socket, &mut [0; 12])
     });
     assert_eq!(outcome.unwrap_err().kind(), ErrorKind::WouldBlock, "a query is not refused");
     lan.masters[0].kill().await;

@@ -5,6 +5,7 @@ use std::net::UdpSocket;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{RData, Record, RecordType};
 
+use crate::clients::receive;
 use crate::lan::{HUB, UPSTREAM};
 use crate::wait::PATIENCE;
 
@@ -14,7 +15,7 @@ pub(crate) fn start() {
     socket.set_read_timeout(Some(PATIENCE)).expect("it isn't zero");
     std::thread::spawn(move || {
         let mut query = [0; 512];
-        while let Ok((length, agent)) = socket.recv_from(&mut query) {
+        while let Ok((length, agent)) = receive(&socket, &mut query) {
             let mut response =
                 Message::from_vec(&query[..length]).expect("a query").into_response();
             let name = response.queries[0].name.clone();

@@ -1,6 +1,6 @@
 //! Connections of hosts, published ports and bridges to the host ports of members.
 
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::{Child, Command, Stdio};
 
@@ -42,7 +42,17 @@ impl Flow {
     /// Returns the source that the server saw.
     fn ask(&self) -> SocketAddr {
         self.client.send(b"question").unwrap();
-        self.server.recv_from(&mut [0; 8]).unwrap().1
+        receive(&self.server, &mut [0; 8]).unwrap().1
+    }
+}
+
+/// The end of any child process can interrupt a socket that has a timeout.
+fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+    loop {
+        match socket.recv_from(buffer) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            outcome => return outcome,
+        }
     }
 }
 
@@ -180,7 +190,7 @@ fn no_datagram_leaves_in_clear_after_the_host_of_the_member_forgot_its_flow() {
     let of_host = flow.ask();
     let outsider = lab.lan.enter(|| UdpSocket::bind((OUTSIDE[0], LOW_PORT)).unwrap());
     outsider.send_to(b"question", (lab.hosts[0].address, PUBLISHED_SPARE)).unwrap();
-    let (_, of_outsider) = flow.server.recv_from(&mut [0; 8]).unwrap();
+    let (_, of_outsider) = receive(&flow.server, &mut [0; 8]).unwrap();
     lab.hosts[1].namespace.shell("conntrack -F");
     for source in [of_host, of_outsider] {
         flow.server.send_to(b"answer", source).unwrap();
@@ -222,7 +232,7 @@ fn the_refusal_of_a_datagram_for_an_ended_member_takes_the_tunnel() {
     let capture = capture_clear_text(&lab);
     client.set_read_timeout(Some(PATIENCE)).unwrap();
     client.send(b"question").unwrap();
-    assert_eq!(client.recv(&mut [0; 8]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    assert_eq!(receive(&client, &mut [0; 8]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
     assert_all_was_encrypted(&lab, capture);
 }
 
@@ -355,7 +365,7 @@ fn a_member_reaches_the_programs_of_a_peer_from_the_port_on_which_it_listens() {
         let program = near.namespace.enter(|| UdpSocket::bind((near.address, port)).unwrap());
         program.set_read_timeout(Some(PATIENCE)).unwrap();
         flow.server.send_to(b"gossip", (near.address, port)).unwrap();
-        assert_eq!(program.recv(&mut [0; 8]).unwrap(), 6);
+        assert_eq!(receive(&program, &mut [0; 8]).unwrap().0, 6);
     };
     check(&lab.clients(at(0, 2), at(1, 2), 80), []);
 
