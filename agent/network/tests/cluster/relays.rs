@@ -118,6 +118,11 @@ fn clients(paths: &[(&Namespace, (Ipv4Addr, u16))]) -> Vec<Client> {
     both.collect()
 }
 
+/// TCP would take a slow first handshake for the round-trip time, and repeat a lost segment only after minutes.
+fn await_tunnel(lab: &Lab) {
+    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+}
+
 /// It ends with the first packet that is neither the tunnel's nor ARP.
 fn capture_clear_text(lab: &Lab) -> Child {
     capture_among(lab, "ip")
@@ -169,7 +174,7 @@ fn a_flow_keeps_to_the_tunnel_if_its_client_forgets_it_before_an_answer() {
     let Some(lab) = with_server(true) else { return };
     let flow = Flow::new(&lab);
     let capture = capture_clear_text(&lab);
-    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+    await_tunnel(&lab);
 
     let source = flow.ask();
     lab.hosts[0].namespace.shell("conntrack -F");
@@ -185,7 +190,7 @@ fn no_datagram_leaves_in_clear_after_the_host_of_the_member_forgot_its_flow() {
     let Some(lab) = with_server(true) else { return };
     let flow = Flow::new(&lab);
     let capture = capture_clear_text(&lab);
-    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
+    await_tunnel(&lab);
 
     let of_host = flow.ask();
     let outsider = lab.lan.enter(|| UdpSocket::bind((OUTSIDE[0], LOW_PORT)).unwrap());
@@ -294,6 +299,7 @@ fn a_connection_waits_for_the_tunnel_if_its_host_has_not_heard_of_the_member() {
 fn a_host_without_its_table_is_refused_and_reported_until_it_relays_again() {
     let Some(mut lab) = with_server(true) else { return };
     let port = (lab.hosts[1].address, PUBLIC_PORT);
+    await_tunnel(&lab);
     let earlier = clients(&[(&lab.hosts[0].namespace, port)]);
     check(&earlier, []);
 
@@ -342,6 +348,7 @@ fn a_connection_goes_on_in_the_tunnel_after_the_host_of_the_member_forgot_it() {
     let Some(lab) = with_server(true) else { return };
     let ([near, far], member) = (&lab.hosts, at(1, 2));
     let listener = lab.container(member).enter(|| TcpListener::bind((member, SPARE_PORT)).unwrap());
+    await_tunnel(&lab);
     let capture = capture_clear_text(&lab);
     let mut client =
         near.namespace.enter(|| TcpStream::connect((far.address, SPARE_PORT)).unwrap());
@@ -402,6 +409,7 @@ fn relaying_begins_without_ending_a_connection_and_fails_closed() {
     let connect = |lab: &Lab| clients(&[(&lab.hosts[0].namespace, port), (&lab.lan, published)]);
     let earlier = connect(&lab);
     check(&earlier, []);
+    await_tunnel(&lab);
     lab.relays = true;
     lab.publish();
     let later = connect(&lab);

@@ -46,6 +46,8 @@ fn a_capture_has_no_payload_unless_encryption_is_off() {
 fn a_connection_survives_a_restart_of_the_agent_and_a_new_key() {
     let Some(mut lab) = pair() else { return };
     lab.publish();
+    // TCP would take a slow first handshake for the round-trip time.
+    check(&lab.clients(at(0, 2), at(1, 2), 80), []);
     let clients = lab.clients(at(0, 2), at(1, 2), 80);
     check(&clients, []);
     let host = &mut lab.hosts[0];
