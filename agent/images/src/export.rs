@@ -24,8 +24,8 @@ use crate::manifest::{ImageConfig, Selection};
 use crate::proofs::{PROOFS, Proofs};
 use crate::pull::{PARALLEL_DOWNLOADS, STAGING, take_verified};
 use crate::registry::{Found, Search};
+use crate::request::PullRequest;
 use crate::settings::{Settings, Source};
-use crate::store::PullRequest;
 use crate::{decompress, tree};
 
 const NAMES: &str = "names";

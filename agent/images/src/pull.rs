@@ -22,8 +22,8 @@ use crate::layer::{LayerFormat, Unpacker};
 use crate::manifest::{Descriptor, ImageConfig, Selection};
 use crate::proofs::Proofs;
 use crate::registry::{Found, Search};
+use crate::request::PullRequest;
 use crate::settings::{Settings, Source};
-use crate::store::PullRequest;
 
 /// As in Docker.
 pub(crate) const PARALLEL_DOWNLOADS: usize = 3;

@@ -25,9 +25,9 @@ use crate::documents::{CONFIGS, MANIFESTS};
 use crate::image::Image;
 use crate::layer::LayerFormat;
 use crate::manifest::ImageConfig;
-use crate::platform::Platform;
 use crate::proofs::PROOFS;
 use crate::pull::{DOWNLOADS, LAYERS, Puller, STAGING};
+use crate::request::PullRequest;
 use crate::settings::Settings;
 use crate::tree;
 
@@ -42,29 +42,6 @@ pub struct Store {
     saving: Mutex<()>,
     /// Shared by pulls, whose layers belong to no image yet.
     pruning: Arc<RwLock<()>>,
-}
-
-/// An image that a container needs.
-#[derive(Debug, Clone)]
-pub struct PullRequest {
-    /// The image.
-    pub name: ImageName,
-    /// `None`: the host's.
-    pub platform: Option<Platform>,
-    /// Preferred to the agent's.
-    pub credentials: Option<Credentials>,
-    /// Ask the source what the name means now, even if the store knows it.
-    pub force: bool,
-    /// It is for a namespace's task, which gets nothing of other repositories or of the host.
-    pub is_confined: bool,
-}
-
-impl PullRequest {
-    /// Its key in `names.json`.
-    pub(crate) fn key(&self) -> String {
-        let name = self.name.canonical();
-        self.platform.iter().fold(name, |name, platform| format!("{name} {platform}"))
-    }
 }
 
 type RunningPull = WeakShared<BoxFuture<'static, Result<Arc<Image>, String>>>;

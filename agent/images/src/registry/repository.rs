@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use meros_plugin_api::pulls::Pull;
+use meros_proto::image_name::ImageName;
 use reqwest::header::CONTENT_RANGE;
 use reqwest::{Method, Response, StatusCode};
 use tokio::io::AsyncWriteExt;
@@ -17,9 +18,8 @@ use crate::digest::Digest;
 use crate::documents::Documents;
 use crate::manifest::{DEPTH_MAX, Descriptor, Manifest, Selection};
 use crate::proofs::Proofs;
+use crate::request::PullRequest;
 use crate::settings::Settings;
-use crate::store::PullRequest;
-use meros_proto::image_name::ImageName;
 
 /// Asks the endpoints in their order. One that fails for now gives way to the next, and is asked again later.
 pub(crate) struct Search<'a> {

@@ -16,8 +16,8 @@ use super::retry::{Failure, Retry};
 use super::transport::{self, host_and_port};
 use crate::credentials::Credentials;
 use crate::manifest::{self, DOCUMENT_BYTES_MAX, MEDIA_TYPES};
+use crate::request::PullRequest;
 use crate::settings::Settings;
-use crate::store::PullRequest;
 
 const REDIRECTS_MAX: usize = 10;
 
