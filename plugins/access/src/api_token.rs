@@ -10,7 +10,7 @@ use meros_proto::time::Timestamp;
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 
-use crate::guard::WRONG_CREDENTIALS;
+use crate::refusal::WRONG_CREDENTIALS;
 use crate::{Refusal, Subject, random};
 
 pub(crate) const PREFIX: &str = "mrt_";

@@ -17,7 +17,7 @@ use meros_runtime::tls::identity::{Identities, Identity};
 use serde::{Deserialize, Serialize};
 
 use crate::Subject;
-use crate::guard::WRONG_CREDENTIALS;
+use crate::refusal::WRONG_CREDENTIALS;
 
 pub(crate) const PREFIX: &str = "mra_";
 /// Keeps these signatures apart from others of the same key.

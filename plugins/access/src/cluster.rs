@@ -13,7 +13,7 @@ use meros_runtime::tls::identity::Identities;
 use crate::api_token::{self, ApiTokens};
 use crate::assertion::{self, Audience, Verifier};
 use crate::failures::Failures;
-use crate::guard::WRONG_CREDENTIALS;
+use crate::refusal::WRONG_CREDENTIALS;
 use crate::{Assertions, Refusal};
 
 /// A role's place in its cluster.

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use http::StatusCode;
 use meros_objects::Policy;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
@@ -12,8 +11,9 @@ use meros_proto::caller::Caller;
 
 use crate::audit::{self, AuditLog, Entry};
 use crate::cluster::ClusterAccess;
+use crate::refusal::{Refusal, WRONG_CREDENTIALS};
 use crate::subject::grants_of;
-use crate::{Audience, GuardFlags, Member, Subject, failures, policy};
+use crate::{Audience, GuardFlags, Member, Subject, policy};
 
 /// Cheap to clone. The default admits and permits everything.
 #[derive(Clone)]
@@ -25,29 +25,10 @@ pub struct Guard {
     audit_log: Option<Arc<AuditLog>>,
 }
 
-/// Why a request has no caller.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    #[error("{reason}")]
-    Unauthenticated {
-        /// For the header `WWW-Authenticate`.
-        challenge: String,
-        reason: &'static str,
-    },
-    #[error("The request's principal has claims but no value, which a master asks for")]
-    NoPrincipal,
-    #[error("Too many failed sign-ins from this address: try again in a minute")]
-    TooManyFailures,
-    #[error("This master has no contact with the others, so it can't check tokens")]
-    CutOff,
-}
-
 /// Why a role can't start with its [`GuardFlags`], in a line for the operator.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct GuardError(String);
-
-pub(crate) const WRONG_CREDENTIALS: &str = "Missing or wrong credentials";
 
 impl Default for Guard {
     fn default() -> Self {
@@ -198,31 +179,5 @@ impl GuardError {
             "--access cluster needs a certificate: add --join, or --init on the first master"
                 .into(),
         )
-    }
-}
-
-impl Refusal {
-    pub(crate) fn unauthenticated(reason: &'static str) -> Self {
-        Self::Unauthenticated { challenge: r#"Basic realm="meros""#.to_owned(), reason }
-    }
-
-    pub fn status(&self) -> StatusCode {
-        match self {
-            Self::Unauthenticated { .. } => StatusCode::UNAUTHORIZED,
-            Self::NoPrincipal => StatusCode::FORBIDDEN,
-            Self::TooManyFailures => StatusCode::TOO_MANY_REQUESTS,
-            Self::CutOff => StatusCode::SERVICE_UNAVAILABLE,
-        }
-    }
-
-    /// The header that the response needs.
-    pub fn header(&self) -> Option<(&'static str, String)> {
-        match self {
-            Self::Unauthenticated { challenge, .. } => {
-                Some(("www-authenticate", challenge.clone()))
-            }
-            Self::TooManyFailures => Some(("retry-after", failures::PERIOD.as_secs().to_string())),
-            Self::NoPrincipal | Self::CutOff => None,
-        }
     }
 }
