@@ -8,7 +8,8 @@ use std::net::IpAddr;
 
 use meros_proto::ids::ContainerId;
 
-use crate::container_runtime::{BoxFuture, ContainerLaunch};
+use crate::container_runtime::ContainerLaunch;
+use crate::future::BoxFuture;
 
 /// A program in each member's container. It waits for a route, and then executes its arguments.
 pub const GATE: &str = "/dev/await-network";

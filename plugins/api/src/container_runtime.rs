@@ -10,9 +10,7 @@
 pub mod contract;
 
 use std::fmt;
-use std::future::Future;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,13 +26,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::cluster_networks::ClusterNetworks;
 use crate::daemon_access::DaemonAccess;
 use crate::daemon_volumes::DaemonVolumes;
+pub use crate::future::BoxFuture;
 use crate::pulls::Pulls;
 
 /// The message of a failed launch for a container that was [`Recovered::Unknown`], and turned out to be missing.
 pub const NOT_FOUND: &str = "The container was never started, or was removed";
-
-/// A future that a trait object can return.
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Makes a runtime for each agent of a process.
 pub trait RuntimeFactory: fmt::Debug + Send + Sync {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use meros_proto::ids::ContainerId;
 use tokio::sync::mpsc;
 
-use crate::container_runtime::BoxFuture;
+use crate::future::BoxFuture;
 
 /// Acts as a running container's root. Paths are resolved inside the container, and errors are for the user.
 pub trait DaemonAccess: Send + Sync {

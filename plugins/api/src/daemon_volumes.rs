@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::container_runtime::BoxFuture;
+use crate::future::BoxFuture;
 
 /// Errors are for the user.
 pub trait DaemonVolumes: Send + Sync {

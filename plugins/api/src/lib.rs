@@ -9,6 +9,7 @@ pub mod cluster_networks;
 pub mod container_runtime;
 pub mod daemon_access;
 pub mod daemon_volumes;
+mod future;
 mod plugins;
 pub mod pulls;
 pub mod secret_resolver;

@@ -7,7 +7,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::container_runtime::BoxFuture;
+use crate::future::BoxFuture;
 
 /// Reads secrets from another system.
 pub trait SecretResolver: fmt::Debug + Send + Sync {

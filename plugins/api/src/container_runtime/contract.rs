@@ -10,7 +10,8 @@ use meros_proto::ids::ContainerId;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::{AtShutdown, BoxFuture, ContainerLaunch, ContainerRuntime, Event, EventSink};
+use super::{AtShutdown, ContainerLaunch, ContainerRuntime, Event, EventSink};
+use crate::future::BoxFuture;
 
 /// Nothing here takes longer, unless it hangs.
 const PATIENCE: Duration = Duration::from_secs(60);
