@@ -13,7 +13,6 @@ const TANGLED: &[(&str, usize)] = &[
     ("agent/services", 7),
     ("frameworks/batch", 4),
     ("frameworks/service", 11),
-    ("plugins/docker", 16),
     ("src/compose", 20),
 ];
 

@@ -11,7 +11,7 @@ use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::spans;
 
 use crate::runtime::Factory;
-use crate::settings::Settings;
+use crate::settings::{Forbidden, Settings};
 
 const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 
@@ -66,21 +66,6 @@ pub struct Flags {
     /// The agent's settings for registries, with which it pulls the images of confined tasks for the daemon.
     #[arg(skip)]
     pub registries: meros_images::Settings,
-}
-
-/// Something that the operator can forbid to containers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Forbidden {
-    /// Privileged containers.
-    Privileged,
-    /// Directories of the host, other than the sandbox and persistent volumes.
-    HostVolumes,
-    /// The host's network, process, IPC, UTS, user or cgroup namespace, and those of other containers.
-    HostNamespaces,
-    /// Devices of the host.
-    Devices,
-    /// Added capabilities, and security options that lift restrictions.
-    Capabilities,
 }
 
 impl Flags {

@@ -20,6 +20,7 @@ mod flags;
 mod gpus;
 mod images;
 mod labels;
+mod observed;
 mod options;
 mod orphans;
 mod output;
@@ -32,4 +33,5 @@ mod session;
 mod settings;
 mod usage;
 
-pub use flags::{Flags, Forbidden, socket_exists};
+pub use flags::{Flags, socket_exists};
+pub use settings::Forbidden;

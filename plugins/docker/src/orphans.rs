@@ -8,9 +8,9 @@ use meros_proto::ids::ContainerId;
 use meros_proto::time::Timestamp;
 use tracing::{info, warn};
 
-use crate::container::{Observed, age};
 use crate::context::Context;
 use crate::labels;
+use crate::observed::{Observed, age};
 use crate::removals::remove;
 use crate::request::container_name;
 

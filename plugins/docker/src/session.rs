@@ -15,8 +15,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::container::status_of;
 use crate::daemon::{Conversation, Daemon};
+use crate::observed::status_of;
 
 /// The status may come a little after the end of the output.
 const STATUS_ATTEMPTS: u32 = 10;

@@ -3,8 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::flags::Forbidden;
-
 /// What holds for all containers of an agent.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
@@ -26,4 +24,19 @@ impl Settings {
     pub(crate) fn request_limit(&self) -> Duration {
         (self.daemon_timeout / 4).clamp(Duration::from_secs(1), Duration::from_secs(30))
     }
+}
+
+/// Something that the operator can forbid to containers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Forbidden {
+    /// Privileged containers.
+    Privileged,
+    /// Directories of the host, other than the sandbox and persistent volumes.
+    HostVolumes,
+    /// The host's network, process, IPC, UTS, user or cgroup namespace, and those of other containers.
+    HostNamespaces,
+    /// Devices of the host.
+    Devices,
+    /// Added capabilities, and security options that lift restrictions.
+    Capabilities,
 }

@@ -11,7 +11,6 @@
 mod cluster_network;
 mod image_volumes;
 mod new_volumes;
-mod observed;
 mod recover;
 mod start;
 mod stop;
@@ -29,10 +28,9 @@ use meros_proto::image_check::ImageCheck;
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
-pub(crate) use observed::{Observed, age, status_of};
-
 use crate::context::Context;
 use crate::daemon::{Conversation, Refusal};
+use crate::observed::{self, Observed};
 use crate::output;
 use crate::request::container_name;
 

@@ -7,8 +7,9 @@ use meros_proto::containers::{ContainerEvent, Recovered};
 use tokio::sync::oneshot;
 use tracing::warn;
 
-use super::{Container, Observed, stop_signal};
+use super::{Container, stop_signal};
 use crate::labels;
+use crate::observed::Observed;
 use crate::removals::remove;
 
 impl Container {

@@ -8,8 +8,9 @@ use meros_plugin_api::container_runtime::ContainerLaunch;
 use tokio::sync::SemaphorePermit;
 use tracing::warn;
 
-use super::{Container, Observed};
+use super::Container;
 use crate::daemon::{Conversation, Failure, Refusal, is_out_of_service};
+use crate::observed::Observed;
 use crate::removals::remove;
 use crate::request::{Pull, Request, Terms, translate};
 use crate::{images, labels};

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use meros_proto::containers::{ContainerExit, ExitStatus};
 
-use super::{Container, Observed, status_of};
+use super::Container;
 use crate::daemon::{Conversation, Failure};
+use crate::observed::{Observed, status_of};
 use crate::output;
 
 /// Before a container is watched anew.

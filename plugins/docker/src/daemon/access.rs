@@ -13,7 +13,7 @@ use meros_proto::ids::ContainerId;
 use tokio::sync::mpsc;
 
 use super::{Daemon, Failure};
-use crate::container::Observed;
+use crate::observed::Observed;
 use crate::request::container_name;
 
 /// The bit for a folder in Go's `FileMode`.

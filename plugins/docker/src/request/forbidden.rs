@@ -6,7 +6,7 @@ use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum, Mount, MountType};
 use meros_plugin_api::container_runtime::{ContainerLaunch, VolumeKind};
 
 use super::Request;
-use crate::flags::Forbidden;
+use crate::settings::Forbidden;
 
 /// # Errors
 /// The first thing that the container must not have.

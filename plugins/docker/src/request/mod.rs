@@ -17,14 +17,14 @@ use meros_images::ImageName;
 use meros_plugin_api::container_runtime::ContainerLaunch;
 use meros_proto::v1;
 
+use crate::labels;
+use crate::options;
+use crate::settings::Forbidden;
+
 pub(crate) use draft::{Draft, Pull};
 pub(crate) use limits::{cpu_ceiling, cpu_shares, memory};
 pub(crate) use versions::ApiVersion;
 pub(crate) use volumes::existing;
-
-use crate::flags::Forbidden;
-use crate::labels;
-use crate::options;
 
 /// Where a container sees its sandbox, unless its environment says otherwise.
 const SANDBOX: &str = "/mnt/mesos/sandbox";

@@ -61,7 +61,7 @@ impl Observed {
 }
 
 /// The image's `HEALTHCHECK`, with the parameters that change it.
-pub(super) fn image_check(container: &ContainerInspectResponse) -> Option<ImageCheck> {
+pub(crate) fn image_check(container: &ContainerInspectResponse) -> Option<ImageCheck> {
     let config = container.config.as_ref()?;
     let check = config.healthcheck.as_ref()?;
     let span =
