@@ -3,7 +3,7 @@
 //! Start at [`start`]. A `subscription` receives endpoints from a master: those with routes, and
 //! those whose names were asked for. They go into the `directory`, from which `dns` answers, and to
 //! the `balancer`. A `checkpoint` carries them over a restart. The `heartbeat` goes the other way.
-//! `members` has the names in the cluster's networks.
+//! `members` has the names in the cluster's networks, which the `publisher` keeps. It and the balancer take virtual `addresses`.
 //! `private_ports` keeps other hosts from what isn't published.
 //!
 //! Of the agent's own tasks it knows only the private ports, so it also serves while the agent isn't registered.
@@ -18,9 +18,12 @@
 mod flags;
 mod run;
 
+mod addresses;
 mod checkpoint;
+mod context;
 mod directory;
 mod heartbeat;
+mod publisher;
 mod subscription;
 
 mod balancer;
@@ -29,8 +32,9 @@ mod members;
 
 mod private_ports;
 
+pub use context::AgentContext;
 pub use dns::{FALLBACK_VERB, FallbackSettings, Resolver, respond_from_sample, run_fallback};
 pub use flags::Flags;
-pub use members::MemberNames;
 pub use private_ports::PrivatePorts;
-pub use run::{AgentContext, Services, start};
+pub use publisher::MemberNames;
+pub use run::{Services, start};

@@ -1,15 +1,11 @@
 //! Starts and stops the parts, and applies the masters' updates to them.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_network::{TableGuard, guard_conntrack, guard_forwarding};
-use meros_plugin_api::authz::Authorizer;
-use meros_proto::resources::Ranges;
 use meros_proto::services::{Filter, Update};
-use meros_runtime::tls::identity::Identities;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
@@ -19,8 +15,9 @@ use tracing::warn;
 use crate::balancer::Balancer;
 use crate::balancer::probes::{self, Backends};
 use crate::checkpoint::Checkpoint;
+use crate::context::AgentContext;
 use crate::directory::Directory;
-use crate::dns::{self, FallbackSettings, Resolver};
+use crate::dns::{self, Resolver};
 use crate::flags::{Flags, LoadBalancer};
 use crate::heartbeat::Heartbeats;
 use crate::subscription::{self, Masters};
@@ -28,28 +25,6 @@ use crate::subscription::{self, Masters};
 /// How long after a change the checkpoint is written, and ports that were in use are tried again.
 const UPKEEP_DELAY: Duration = Duration::from_secs(2);
 const UPDATES_MAX: usize = 256;
-
-/// What the services need of their agent.
-pub struct AgentContext {
-    /// The agent's announced address.
-    pub address: SocketAddr,
-    /// Where ports are published: a loopback address, or unspecified for all of the host's.
-    pub publish_address: Ipv4Addr,
-    /// Ports that tasks may be given, and that are therefore left alone.
-    pub offered_ports: Ranges,
-    pub work_dir: PathBuf,
-    pub checkpoint: PathBuf,
-    /// For an agent that publishes [`MemberNames`](crate::MemberNames).
-    pub fallback: Option<FallbackSettings>,
-    /// As `host:port`.
-    pub masters: watch::Receiver<Vec<String>>,
-    /// The leader that the agent has lost last.
-    pub lost_leader: watch::Receiver<String>,
-    pub identities: Identities,
-    pub authorizer: Arc<dyn Authorizer>,
-    /// Agents of one process share it, and the first of them serves for all.
-    pub resolver: Resolver,
-}
 
 /// The running services. Dropping it stops them, and leaves the kernel's rules in place.
 pub struct Services {

@@ -15,14 +15,14 @@ use meros_services::routes::{Frontend, Host};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::addresses::VirtualAddresses;
 use super::nftables::{Destination, Nftables};
 use super::pool::Pool;
 use super::probes::Backends;
 use super::proxy::Proxy;
 use super::routes::{ANY_PORT, Routes};
+use crate::addresses::VirtualAddresses;
+use crate::context::AgentContext;
 use crate::flags::{Flags, LoadBalancer};
-use crate::run::AgentContext;
 
 /// Any program may listen on these.
 const PROXY_RANGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 128, 0, 0), 9);

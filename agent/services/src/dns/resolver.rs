@@ -17,12 +17,12 @@ use super::forwarder::Forwarder;
 use super::http_api::HttpApi;
 use super::listener::{self, Server};
 use super::zones::Zones;
-use crate::balancer::addresses::Used;
+use crate::addresses::Used;
+use crate::context::AgentContext;
 use crate::directory::Directory;
 use crate::flags::{DnsForTasks, Flags};
 use crate::members::Members;
 use crate::private_ports::PrivatePorts;
-use crate::run::AgentContext;
 use crate::subscription::Masters;
 
 /// The only port that `resolv.conf` can name.

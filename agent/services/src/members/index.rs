@@ -62,7 +62,7 @@ impl Members {
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn write(&self) -> RwLockWriteGuard<'_, Index> {
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Index> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -81,7 +81,7 @@ impl Index {
         Some(Client { index: self, member, reach })
     }
 
-    pub(super) fn apply(&mut self, view: &View, changes: &[Change]) {
+    pub(crate) fn apply(&mut self, view: &View, changes: &[Change]) {
         for change in changes {
             match change {
                 Change::Assignment => {
@@ -102,7 +102,7 @@ impl Index {
         }
     }
 
-    pub(super) fn set_address(&mut self, service: &Service, address: Option<Ipv4Addr>) {
+    pub(crate) fn set_address(&mut self, service: &Service, address: Option<Ipv4Addr>) {
         // Another service may have the old address by now.
         if let Some(old) = self.addresses.remove(service)
             && self.services.get(&old) == Some(service)

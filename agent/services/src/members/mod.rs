@@ -1,14 +1,12 @@
 //! The names of the members of the cluster's networks, as this host's members see them.
 //!
-//! Start at [`MemberNames`], which follows the host's view. It gives each `service` an address, and fills the
+//! The crate's `publisher` follows the host's view. It gives each `service` an address, and fills the
 //! `index` from which the DNS server answers members.
 //!
 //! Invariant: a member learns only of what is in a group that it may reach.
 
-mod publisher;
-
 mod index;
 mod service;
 
-pub(crate) use index::{Members, Sight};
-pub use publisher::MemberNames;
+pub(crate) use index::{Index, Members, Sight};
+pub(crate) use service::Service;

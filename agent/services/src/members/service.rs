@@ -11,8 +11,8 @@ const DEFAULT_NETWORK: &str = "default";
 
 /// The instances of an app, pod or job. An update of its networks or aliases leaves it the same one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Service {
-    pub(super) name: String,
+pub(crate) struct Service {
+    pub(crate) name: String,
     namespace: String,
     owner: String,
     id: u64,
@@ -20,7 +20,7 @@ pub(super) struct Service {
 
 /// What a name is to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// With its group: `db.shop`.
     Whole,
     /// An alias in the group that is named like a network, without that group.
@@ -32,10 +32,10 @@ pub(super) enum Kind {
     Parent,
 }
 
-pub(super) type Key = (Group, Kind, String);
+pub(crate) type Key = (Group, Kind, String);
 
 impl Service {
-    pub(super) fn of(member: &Member) -> Self {
+    pub(crate) fn of(member: &Member) -> Self {
         Self {
             name: member.names.first().cloned().unwrap_or_default(),
             namespace: member.namespace.clone(),
@@ -45,16 +45,16 @@ impl Service {
     }
 
     /// Its address follows from it.
-    pub(super) fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
-    pub(super) fn is_app(&self) -> bool {
+    pub(crate) fn is_app(&self) -> bool {
         self.owner.starts_with('/')
     }
 }
 
-pub(super) fn keys(member: &Member) -> Vec<Key> {
+pub(crate) fn keys(member: &Member) -> Vec<Key> {
     let own_group = member.names.first().and_then(|it| group_of(it));
     let mut keys = Vec::new();
     for group in Group::of_member(member) {
@@ -83,7 +83,7 @@ pub(super) fn keys(member: &Member) -> Vec<Key> {
 }
 
 /// The group that is named like a network.
-pub(super) fn group_of_network(namespace: &str, name: &str) -> String {
+pub(crate) fn group_of_network(namespace: &str, name: &str) -> String {
     match namespace {
         UNRESTRICTED => names::of_path(name),
         _ => names::of_path(&format!("{namespace}/{name}")),
@@ -91,16 +91,16 @@ pub(super) fn group_of_network(namespace: &str, name: &str) -> String {
 }
 
 /// `shop` of `db.shop`.
-pub(super) fn group_of(name: &str) -> Option<&str> {
+pub(crate) fn group_of(name: &str) -> Option<&str> {
     Some(name.split_once('.')?.1)
 }
 
-pub(super) fn namespace_of(group: &Group) -> &str {
+pub(crate) fn namespace_of(group: &Group) -> &str {
     let (Group::Network(name) | Group::App(name)) = group;
     name.split(['/', ':']).next().unwrap_or_default()
 }
 
 /// `a.b` of `a.b.c` and `c`.
-pub(super) fn before<'a>(name: &'a str, parent: &str) -> Option<&'a str> {
+pub(crate) fn before<'a>(name: &'a str, parent: &str) -> Option<&'a str> {
     below(name, parent)?.strip_suffix('.')
 }

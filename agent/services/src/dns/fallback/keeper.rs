@@ -18,9 +18,9 @@ use tracing::warn;
 
 use super::channel::{Channel, Message, Signal};
 use super::process;
+use crate::context::AgentContext;
 use crate::dns::listener::Sockets;
 use crate::flags::Flags;
-use crate::run::AgentContext;
 
 /// Its name in the work directory.
 pub(super) const SOCKET: &str = "dns-fallback.sock";

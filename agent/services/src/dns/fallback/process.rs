@@ -20,13 +20,13 @@ use tokio::runtime::{self, Runtime};
 use super::channel::{Channel, Message, Signal};
 use super::keeper::{FallbackSettings, SOCKET};
 use crate::checkpoint::Checkpoint;
+use crate::context::AgentContext;
 use crate::directory::Directory;
 use crate::dns::forwarder::Forwarder;
 use crate::dns::listener::{self, Server, Sockets};
 use crate::dns::zones::Zones;
 use crate::flags::{Flags, LoadBalancer};
 use crate::members::Members;
-use crate::run::AgentContext;
 
 /// The first argument of the process.
 pub const FALLBACK_VERB: &str = "dns-fallback";

@@ -7,10 +7,9 @@ use ipnet::Ipv4Net;
 use meros_agent_network::{Backend, ServiceTable, gateway};
 use meros_networks::{Change, Located, View};
 
-use super::index::{Index, Members};
-use super::service::Service;
-use crate::balancer::addresses::VirtualAddresses;
+use crate::addresses::VirtualAddresses;
 use crate::dns::Resolver;
+use crate::members::{Index, Members, Service};
 
 /// For each batch of changes, call [`route`](Self::route), apply them to the kernel, and call
 /// [`publish`](Self::publish). The first batch has the whole view. Both may block.
