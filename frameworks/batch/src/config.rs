@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meros_service::{ConfigError, ServiceConfig, ServiceFlags};
 
-use crate::notify::NotifyFlags;
+use crate::notify_flags::NotifyFlags;
 
 /// The default port: Chronos's in DC/OS and in its packages.
 pub const PORT: u16 = meros_runtime::host_name::BATCH_PORT;

@@ -10,10 +10,12 @@ mod admission;
 mod config;
 mod run;
 
+mod allowed_hosts;
 mod context;
 mod document;
 mod master;
 mod notify;
+mod notify_flags;
 mod routes;
 
 mod chronos;

@@ -19,9 +19,9 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tracing::warn;
 
-use super::flags::NotifyFlags;
 use super::message::Message;
 use super::smtp::{self, Encryption};
+use crate::notify_flags::NotifyFlags;
 
 /// From name resolution to the last answer.
 const TIMEOUT: Duration = Duration::from_secs(10);

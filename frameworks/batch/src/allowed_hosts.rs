@@ -12,7 +12,7 @@ use reqwest::Url;
 
 /// One entry of the flag.
 #[derive(Debug, Clone)]
-pub(super) struct AllowedHost {
+pub(crate) struct AllowedHost {
     pattern: Pattern,
     port: Option<u16>,
 }
@@ -25,8 +25,8 @@ enum Pattern {
 
 /// The host and the port of a receiver.
 #[derive(Debug, Clone)]
-pub(super) struct Destination {
-    pub(super) host: String,
+pub(crate) struct Destination {
+    pub(crate) host: String,
     port: u16,
 }
 
@@ -60,14 +60,14 @@ fn host_of(url: &Url) -> Option<String> {
 }
 
 impl Destination {
-    pub(super) fn of_url(url: &Url) -> Result<Self, &'static str> {
+    pub(crate) fn of_url(url: &Url) -> Result<Self, &'static str> {
         match (url.scheme(), host_of(url), url.port_or_known_default()) {
             ("http" | "https", Some(host), Some(port)) => Ok(Self { host, port }),
             _ => Err("must begin with http:// or https://"),
         }
     }
 
-    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         match split(text.trim()) {
             Some((host, Some(port))) => Ok(Self { host, port }),
             _ => Err("write HOST:PORT, such as mail.example.com:25"),
@@ -75,7 +75,7 @@ impl Destination {
     }
 
     /// Refuses what no result of name resolution could allow.
-    pub(super) fn check(&self, allowed: &[AllowedHost]) -> Result<(), String> {
+    pub(crate) fn check(&self, allowed: &[AllowedHost]) -> Result<(), String> {
         let is_possible = match self.host.parse() {
             Ok(ip) => self.allows(allowed, ip),
             Err(_) => self
@@ -90,7 +90,7 @@ impl Destination {
     }
 
     /// The allowed addresses of the host. The caller must connect to these, not to the name.
-    pub(super) async fn resolve(
+    pub(crate) async fn resolve(
         &self,
         allowed: &[AllowedHost],
     ) -> Result<Vec<SocketAddr>, Undelivered> {

@@ -6,7 +6,7 @@ use meros_batch_core::notices::Recipient;
 use meros_batch_core::spec::Notify;
 use reqwest::Url;
 
-use super::hosts::{AllowedHost, Destination};
+use crate::allowed_hosts::{AllowedHost, Destination};
 
 const RECIPIENT_BYTES_MAX: usize = 2_048;
 
@@ -15,32 +15,32 @@ pub(crate) struct NotifyFlags {
     /// Hosts that webhooks and mail may be sent to, separated by commas: names or addresses, with or without a
     /// port, and networks such as 10.0.0.0/8. Default: none.
     #[arg(long, env = "MEROS_NOTIFY_HOSTS", value_name = "HOST,...", value_delimiter = ',')]
-    pub(super) notify_hosts: Vec<AllowedHost>,
+    pub(crate) notify_hosts: Vec<AllowedHost>,
 
     /// The SMTP server. It must be in --notify-hosts.
     #[arg(long, env = "MEROS_MAIL_SERVER", value_name = "HOST:PORT", requires = "mail_from")]
     #[arg(value_parser = Destination::parse)]
-    pub(super) mail_server: Option<Destination>,
+    pub(crate) mail_server: Option<Destination>,
 
     /// The sender of mail.
     #[arg(long, env = "MEROS_MAIL_FROM", value_name = "ADDRESS")]
-    pub(super) mail_from: Option<Mailbox>,
+    pub(crate) mail_from: Option<Mailbox>,
 
     /// The user at the SMTP server. Needs --mail-ssl, or a server with STARTTLS.
     #[arg(long, env = "MEROS_MAIL_USER", value_name = "USER", requires = "mail_password")]
-    pub(super) mail_user: Option<String>,
+    pub(crate) mail_user: Option<String>,
 
     /// The password of --mail-user, or file://PATH.
     #[arg(long, env = "MEROS_MAIL_PASSWORD", value_name = "PASSWORD", hide_env_values = true)]
-    pub(super) mail_password: Option<String>,
+    pub(crate) mail_password: Option<String>,
 
     /// Connect to the SMTP server with TLS, as on port 465.
     #[arg(long, env = "MEROS_MAIL_SSL")]
-    pub(super) mail_ssl: bool,
+    pub(crate) mail_ssl: bool,
 
     /// A name at the beginning of each notification's subject.
     #[arg(long, env = "MEROS_CLUSTER_NAME", value_name = "NAME")]
-    pub(super) cluster_name: Option<String>,
+    pub(crate) cluster_name: Option<String>,
 
     /// Receives the notifications of all Chronos jobs, in Chronos's format.
     #[arg(long, env = "MEROS_HTTP_NOTIFICATION_URL", value_name = "URL", hide_env_values = true)]
@@ -53,7 +53,7 @@ pub(crate) struct NotifyFlags {
         value_name = "USER:PASSWORD",
         hide_env_values = true
     )]
-    pub(super) http_notification_credentials: Option<String>,
+    pub(crate) http_notification_credentials: Option<String>,
 
     /// A webhook of Slack for all Chronos jobs.
     #[arg(long, env = "MEROS_SLACK_URL", value_name = "URL", hide_env_values = true)]
@@ -98,7 +98,7 @@ impl NotifyFlags {
         all.into_iter().filter_map(|(to, flag, url)| Some((to, flag, url.as_deref()?)))
     }
 
-    pub(super) fn webhook(&self, url: &str) -> Result<(Url, Destination), String> {
+    pub(crate) fn webhook(&self, url: &str) -> Result<(Url, Destination), String> {
         let url = Url::parse(url)
             .ok()
             .filter(|_| is_short_line(url))
