@@ -10,7 +10,6 @@ const CYCLE_MAX: usize = 3;
 /// Crates that still have a larger cycle, and its size. Lower a number when it shrinks, and add none.
 const TANGLED: &[(&str, usize)] = &[
     ("agent/gateway/proxy", 7),
-    ("frameworks/service", 11),
     ("src/compose", 20),
 ];
 

@@ -7,7 +7,6 @@ use meros_runtime::server::ListenError;
 use meros_sdk::driver::{AddressError, Credential};
 use meros_sdk::state::StateError;
 
-use crate::scheduler::SchedulerError;
 use crate::store::{self, SchemaError};
 
 /// How the store and the scheduler API refuse a credential.
@@ -94,4 +93,15 @@ pub(crate) fn is_permanent(error: &RunError) -> bool {
         RunError::Scheduler(SchedulerError::SentAway(why)) => !why.contains("failed over"),
         _ => true,
     }
+}
+
+/// Why the connection to the master ended for good.
+#[derive(Debug, thiserror::Error)]
+pub enum SchedulerError {
+    /// The master refuses this framework, or another process took over.
+    #[error("the master sent this framework away: {0}")]
+    SentAway(String),
+    /// The framework was torn down, or was away for too long.
+    #[error("the master has removed this framework and ended its tasks: {0}")]
+    Removed(String),
 }

@@ -20,15 +20,14 @@ use tracing::{info, warn};
 use crate::AdmissionPlugins;
 use crate::candidate::{CandidateFiles, address_in};
 use crate::config::ServiceConfig;
-use crate::error::{RunError, is_permanent};
+use crate::error::{RunError, SchedulerError, is_permanent};
 use crate::flags::StateIn;
 use crate::framework::Framework;
-use crate::http::HttpServer;
 use crate::leader_state::LeaderState;
+use crate::leading::{Process, StopSignals, lead};
 use crate::metrics::Metrics;
-use crate::scheduler::SchedulerError;
+use crate::server::HttpServer;
 use crate::store::Rows;
-use crate::term::{Process, StopSignals, lead};
 use crate::tls::Certificates;
 
 /// The row whose lease the leader holds.

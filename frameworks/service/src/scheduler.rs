@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::config::ServiceConfig;
+use crate::error::SchedulerError;
 use crate::metrics::Metrics;
 
 /// How long the rest of an offer isn't offered again when the core doesn't say: Mesos's default.
@@ -28,17 +29,6 @@ const CALLS_MAX: usize = 65_536;
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 /// Tasks in one RECONCILE, far below the limit on a call's size.
 const RECONCILED_MAX: usize = 20_000;
-
-/// Why the connection to the master ended for good.
-#[derive(Debug, thiserror::Error)]
-pub enum SchedulerError {
-    /// The master refuses this framework, or another process took over.
-    #[error("the master sent this framework away: {0}")]
-    SentAway(String),
-    /// The framework was torn down, or was away for too long.
-    #[error("the master has removed this framework and ended its tasks: {0}")]
-    Removed(String),
-}
 
 /// The options of the subscription: the stored framework id, if any, and all roles.
 pub(crate) fn options(

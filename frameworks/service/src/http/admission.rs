@@ -18,7 +18,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::errors::ApiError;
 
 /// The only path that needs no credential.
-pub(super) const PUBLIC_PATH: &str = "/ping";
+pub(crate) const PUBLIC_PATH: &str = "/ping";
 
 /// Flags for access to the REST API.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -89,20 +89,20 @@ impl Authenticator for OnePassword {
     }
 }
 
-pub(super) struct Admission {
-    pub(super) guard: Guard,
+pub(crate) struct Admission {
+    pub(crate) guard: Guard,
     in_progress: Semaphore,
 }
 
 impl Admission {
-    pub(super) fn new(flags: &HttpFlags, guard: Guard) -> Self {
+    pub(crate) fn new(flags: &HttpFlags, guard: Guard) -> Self {
         let most =
             flags.http_max_concurrent_requests.map_or(Semaphore::MAX_PERMITS, |n| n as usize);
         Self { guard, in_progress: Semaphore::new(most) }
     }
 
     /// Whether requests need no credentials.
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.guard.authenticate(Realm::MasterReadWrite, None, None).is_ok()
     }
 
@@ -110,7 +110,7 @@ impl Admission {
     ///
     /// # Errors
     /// The guard's refusal, or 503.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &self,
         path: &str,
         headers: &HeaderMap,

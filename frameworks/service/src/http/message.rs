@@ -116,7 +116,7 @@ impl Request {
 ///
 /// # Errors
 /// 413 when it is longer, 503 when too many large ones are being read, 400 when it breaks off.
-pub(super) async fn read_body<B: Buf, E: Display>(
+pub(crate) async fn read_body<B: Buf, E: Display>(
     headers: &HeaderMap,
     body: impl Stream<Item = Result<B, E>>,
 ) -> Result<Bytes, ApiError> {

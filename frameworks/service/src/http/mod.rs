@@ -1,19 +1,13 @@
-//! The way of a request up to a framework's handler, and that of its response.
-//!
-//! `server` checks it (`admission`) and either forwards it to the leader (`proxy`), or calls the
-//! handler and completes the [`Reply`] (`response`).
+//! Requests and replies as a framework's handler sees them, and who may ask.
 
 mod admission;
 mod authorize;
 mod errors;
 mod message;
-mod proxy;
-mod response;
-mod server;
 
 pub use admission::HttpFlags;
-pub(crate) use admission::guard;
+pub(crate) use admission::{Admission, PUBLIC_PATH, guard};
 pub use authorize::Gate;
 pub use errors::ApiError;
+pub(crate) use message::read_body;
 pub use message::{Body, Frames, Reply, Request, render};
-pub(crate) use server::HttpServer;

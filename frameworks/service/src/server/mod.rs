@@ -1,4 +1,9 @@
 //! Serves a framework's API: by its handler while this process leads, else by the leader.
+//!
+//! A request is either forwarded to the leader (`proxy`), or goes to the handler, whose reply `response` completes.
+
+mod proxy;
+mod response;
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -20,13 +25,11 @@ use tracing::{debug, warn};
 use warp::Filter;
 use warp::reply::{Reply as _, Response};
 
-use super::admission::{Admission, PUBLIC_PATH};
-use super::errors::ApiError;
-use super::message::{Body, Reply, Request, read_body};
-use super::proxy::{self, Forwarded};
-use super::response::ResponseBuilder;
+use crate::http::{Admission, ApiError, Body, PUBLIC_PATH, Reply, Request, read_body};
 use crate::leader_state::{LeaderState, Leadership};
 use crate::{Handler, Names, ServiceConfig, Term};
+use proxy::Forwarded;
+use response::ResponseBuilder;
 
 /// The HTTP server.
 pub(crate) struct HttpServer {

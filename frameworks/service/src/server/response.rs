@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use meros_runtime::http::{accepts_gzip, gzip};
 use warp::reply::{Reply as _, Response};
 
-use super::message::{Body, Reply};
+use crate::http::{Body, Reply};
 
 /// Bodies from this size on are compressed.
 const GZIP_BYTES_MIN: usize = 860;
@@ -18,13 +18,13 @@ const GZIP_INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// The headers that every answer gets, made once.
 #[derive(Debug, Clone)]
-pub(crate) struct ResponseBuilder {
+pub(super) struct ResponseBuilder {
     headers: HeaderMap,
 }
 
 impl ResponseBuilder {
     /// The headers of a process that is reached at the URL `leader`.
-    pub(crate) fn new(leader_header: &'static str, leader: &str) -> Self {
+    pub(super) fn new(leader_header: &'static str, leader: &str) -> Self {
         let mut headers = HeaderMap::new();
         let fixed = [
             (X_FRAME_OPTIONS, "DENY"),
@@ -43,7 +43,7 @@ impl ResponseBuilder {
     }
 
     /// Turns `reply` into the answer to a request with `request_headers`.
-    pub(crate) async fn build(&self, request_headers: &HeaderMap, reply: Reply) -> Response {
+    pub(super) async fn build(&self, request_headers: &HeaderMap, reply: Reply) -> Response {
         let Reply { status, mut headers, body } = reply;
         let mut response = match body {
             Body::Frames(frames) => {

@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use tracing::debug;
 use warp::reply::{Reply as _, Response};
 
-use super::errors::ApiError;
 use crate::framework::Names;
+use crate::http::ApiError;
 use crate::leader_state::LeaderState;
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
