@@ -7,11 +7,9 @@ use crate::sources::{pure_crates, rust_files, text};
 
 const CYCLE_MAX: usize = 3;
 
-/// Crates that still have a larger cycle, and its size. Lower a number when it shrinks, and add none.
-const TANGLED: &[(&str, usize)] = &[
-    ("agent/gateway/proxy", 7),
-    ("src/compose", 20),
-];
+/// Crates that have a larger cycle, and its size. Add none. In the gateway's data plane, a connection, its exchanges
+/// and its worker refer to each other, so that a request needs no lock.
+const TANGLED: &[(&str, usize)] = &[("agent/gateway/proxy", 7)];
 
 type Imports = BTreeMap<String, BTreeSet<String>>;
 

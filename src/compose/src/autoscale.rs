@@ -3,7 +3,7 @@
 use meros_draft::autoscale::{Bounds, Scaling, bounds, percent, target};
 use meros_draft::units::duration;
 
-use crate::jobs::Kind;
+use crate::kind::Kind;
 use crate::node::count;
 use crate::report::Checked;
 use crate::service::Service;

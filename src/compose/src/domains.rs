@@ -4,7 +4,7 @@ use meros_draft::domains::{RuleSettings, domain};
 use meros_draft::networks;
 use meros_draft::units::{duration, mebibytes};
 
-use crate::jobs::Kind;
+use crate::kind::Kind;
 use crate::networks::Attachment;
 use crate::node::{Node, count, switch};
 use crate::report::Checked;

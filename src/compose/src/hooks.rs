@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::kind::COMPLETED;
 use crate::merge;
-use crate::names::COMPLETED;
 use crate::node::{Content, Merge, Node};
 use crate::report::{Checked, Report};
 use crate::yaml::Budget;

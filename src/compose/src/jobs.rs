@@ -13,7 +13,8 @@ use meros_services::names::search_domains;
 use serde_json::{Value, json};
 
 use crate::defaults::Deployed;
-use crate::names::{COMPLETED, referred_to};
+use crate::kind::{COMPLETED, Kind};
+use crate::names::referred_to;
 use crate::networks::Attachment;
 use crate::node::Node;
 use crate::project::Project;
@@ -25,16 +26,6 @@ use crate::storage;
 /// Where the file sets no limit. Docker has none, but then a job could never fail.
 const RETRIES: u32 = 3;
 const HISTORY_LIMIT: u32 = 10;
-
-/// What a service becomes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    App,
-    /// A job that is known to end: by its mode, or because another service waits for that.
-    Job,
-    /// A job because it is never restarted, and nothing refers to it. It may be a worker that doesn't end.
-    LikelyJob,
-}
 
 /// A service as a job.
 #[derive(Debug)]

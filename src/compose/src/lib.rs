@@ -19,12 +19,17 @@ mod variables;
 mod yaml;
 
 mod autoscale;
+mod declarations;
 mod defaults;
 mod deploy;
 mod domains;
+mod files;
 mod health;
 mod hooks;
+mod ids;
 mod jobs;
+mod kind;
+mod mapping;
 mod named_volumes;
 mod names;
 mod networks;
@@ -37,19 +42,21 @@ mod secrets;
 mod service;
 mod stack;
 mod storage;
+mod values;
 
 #[cfg(test)]
 mod tests;
 
 pub use defaults::Deployed;
 pub use hooks::is_step_of;
-pub use jobs::{Job, Kind, job_prefix};
+pub use ids::group_id;
+pub use jobs::{Job, job_prefix};
+pub use kind::Kind;
 pub use named_volumes::OwnVolumes;
-pub use names::group_id;
 pub use networks::{Fabric, Network, Networks};
 pub use order::{Step, Work};
 pub use project::{Project, ProjectFlags, Sources};
 pub use report::Report;
 pub use search::names_files;
-pub use secrets::{Content, Values};
 pub use stack::{Selection, Stack};
+pub use values::{Content, Values};

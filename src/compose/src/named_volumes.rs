@@ -5,12 +5,13 @@
 use meros_draft::named_volumes;
 use meros_volumes::Reference;
 
+use crate::declarations::{docker_name, is_external};
 use crate::defaults::Deployed;
 use crate::node::Node;
 use crate::ordered;
 use crate::project::Project;
 use crate::report::Checked;
-use crate::storage::{SIZE, docker_name, is_external, source_of};
+use crate::storage::{SIZE, source_of};
 
 /// The key of a top-level volume that all numbers of an ordered service use.
 const SHARED: &str = "x-meros-shared";

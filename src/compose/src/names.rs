@@ -1,9 +1,10 @@
-//! Names of Compose as ids of Marathon, and the names by which services find each other.
+//! The names by which services find each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::defaults::{Defaults, KEPT};
-use crate::jobs::Kind;
+use crate::ids::{is_dns_name, segment};
+use crate::kind::{COMPLETED, Kind};
 use crate::networks::{self, Attachment, Fabric};
 use crate::node::Node;
 use crate::project::Project;
@@ -13,7 +14,6 @@ use crate::report::{Checked, Report};
 const ALIASES_MAX: usize = meros_services::labels::ITEMS_MAX - 1;
 /// Leaves room for the network and the zone in a DNS name.
 const DOTTED_BYTES_MAX: usize = 128;
-pub(crate) const COMPLETED: &str = "service_completed_successfully";
 
 /// An active service, and what it becomes.
 #[derive(Clone, Copy)]
@@ -30,42 +30,6 @@ pub(crate) fn referred_to(service: &Node) -> impl Iterator<Item = &str> {
     let listed = listed.into_iter().flatten().filter_map(|it| it.text().ok()?.split(':').next());
     let dependencies = service.entries_at("depends_on").unwrap_or_default();
     dependencies.iter().map(|(name, _)| name.as_str()).chain(listed)
-}
-
-/// A project's name from that of its folder, as Docker Compose makes it.
-pub(crate) fn of_folder(folder: &str) -> String {
-    let name = folder.to_ascii_lowercase().replace(|one| !is_name_character(one), "");
-    name.trim_start_matches(['_', '-']).to_owned()
-}
-
-/// The group of the project `NAME` or `NAMESPACE/NAME`. `namespace` is that of a project that names none.
-pub fn group_id(project: &str, namespace: Option<&str>) -> Checked<String> {
-    let (namespace, name) = match project.split_once('/') {
-        Some((namespace, name)) => (Some(namespace), name),
-        None => (namespace, project),
-    };
-    let part = |name: &str| {
-        let segment = segment(name).filter(|_| name.chars().all(is_name_character))?;
-        Some(format!("/{segment}"))
-    };
-    namespace.into_iter().chain([name]).map(part).collect::<Option<String>>().ok_or_else(|| {
-        format!(
-            "{project:?} can't name a project: give --project-name with letters, digits, - and _"
-        )
-    })
-}
-
-fn segment(name: &str) -> Option<String> {
-    let segment = name.to_ascii_lowercase().replace(['_', '.'], "-").trim_matches('-').to_owned();
-    is_dns_name(&segment).then_some(segment)
-}
-
-fn is_name_character(one: char) -> bool {
-    one.is_ascii_alphanumeric() || one == '-' || one == '_'
-}
-
-fn is_dns_name(name: &str) -> bool {
-    (1..=63).contains(&name.len()) && name.chars().all(is_name_character)
 }
 
 /// Whether other projects are likely to have names in a group.

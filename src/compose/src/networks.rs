@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use meros_draft::networks::DEFAULT;
 use meros_services::names::is_valid;
 
+use crate::declarations::{docker_name, is_external};
 use crate::names::Names;
 use crate::node::Node;
 use crate::project::Project;
 use crate::report::{Checked, Report};
-use crate::storage::{docker_name, is_external};
 
 const MEMBER_KEYS_IGNORED: &str = "ipv4_address ipv6_address link_local_ips mac_address priority \
     gw_priority driver_opts interface_name";

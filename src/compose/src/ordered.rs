@@ -3,7 +3,7 @@
 use meros_draft::ordered::{Order, RETENTIONS, in_shell};
 use meros_draft::units::duration;
 
-use crate::jobs::Kind;
+use crate::kind::Kind;
 use crate::node::{Content, Node, count, switch};
 use crate::report::Checked;
 use crate::service::Service;

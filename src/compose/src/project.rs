@@ -1,20 +1,16 @@
 //! Reads a project's files into one tree, and finds its name.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use meros_runtime::text_file;
-
+use crate::files::{read_text, shown};
 use crate::node::{Content, Node, Origin, normalised};
 use crate::report::{Checked, Report};
 use crate::variables::{self, Interpolation, Variables, setting, unset_warning};
 use crate::yaml::{self, Budget};
-use crate::{hooks, merge, names, search};
+use crate::{hooks, ids, merge, search};
 
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Of `include` and `extends`. A cycle ends here.
 const CHAIN_MAX: usize = 16;
 const FILES_MAX: usize = 1_000;
@@ -110,9 +106,9 @@ impl Sources {
             name = Some(node.text()?.to_owned()).filter(|name| !name.is_empty());
         }
         let name = name.unwrap_or_else(|| {
-            names::of_folder(&directory.file_name().unwrap_or_default().to_string_lossy())
+            ids::of_folder(&directory.file_name().unwrap_or_default().to_string_lossy())
         });
-        let id = names::group_id(&name, flags.namespace)?;
+        let id = ids::group_id(&name, flags.namespace)?;
         let name = name.rsplit('/').next().unwrap_or_default().to_owned();
         loader.variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
         Ok(Self { id, name, documents, profiles, loader })
@@ -300,34 +296,4 @@ fn add_included(document: &mut Node, mut included: Node) {
 fn absolute(directory: &Path) -> Checked<PathBuf> {
     let path = std::path::absolute(Path::new(".").join(directory));
     path.map(|path| normalised(&path)).map_err(|error| format!("{}: {error}", directory.display()))
-}
-
-/// A file's name for messages: relative to the working directory if it is below that.
-pub(crate) fn shown(file: &Path) -> String {
-    let here = std::env::current_dir().unwrap_or_default();
-    match file.strip_prefix(here).or(file.strip_prefix(".")).unwrap_or(file) {
-        file if file == Path::new("-") => "standard input".to_owned(),
-        file => file.display().to_string(),
-    }
-}
-
-/// Reads a file, or standard input for `-`.
-pub(crate) fn read_bytes(file: &Path) -> Checked<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let mut read = |from: &mut dyn Read| from.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
-    let read = match file == Path::new("-") {
-        true => read(&mut std::io::stdin()),
-        false => File::open(file).and_then(|mut file| read(&mut file)),
-    };
-    match read {
-        Ok(length) if length as u64 <= FILE_BYTES_MAX => Ok(bytes),
-        Ok(_) => Err(format!("{} is larger than 1 MiB", shown(file))),
-        Err(error) => Err(format!("read {}: {error}", shown(file))),
-    }
-}
-
-pub(crate) fn read_text(file: &Path) -> Checked<String> {
-    let bytes = read_bytes(file)?;
-    let text = text_file::decode(&bytes).map_err(|error| format!("{}: {error}", shown(file)))?;
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }

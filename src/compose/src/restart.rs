@@ -6,7 +6,7 @@ use meros_draft::restarts::{self, Condition};
 use meros_draft::units::duration;
 
 use crate::defaults::{Defaults, KEPT};
-use crate::jobs::Kind;
+use crate::kind::Kind;
 use crate::node::{Node, count};
 use crate::report::Checked;
 use crate::service::Service;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::project::read_text;
+use crate::files::read_text;
 use crate::report::Checked;
 use crate::variables::{Variables, setting};
 

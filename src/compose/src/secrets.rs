@@ -4,35 +4,23 @@
 //! shown, deployed in the project's order, and tried again after a rollback.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use meros_draft::configs;
 use meros_draft::secrets::{Attachment, Target};
 use meros_secrets::{Reference, Store, VALUE_BYTES_MAX};
 use serde_json::Value;
 
+use crate::declarations::{docker_name, is_external};
+use crate::files::read_bytes;
 use crate::node::Node;
-use crate::project::read_bytes;
 use crate::report::Checked;
-use crate::service::Service;
+use crate::service::{Service, definition};
 use crate::stack::Stack;
-use crate::storage::{definition, docker_name, is_external, octal};
+use crate::storage::octal;
+use crate::values::Content;
 
 /// The key of a service's secret or config that has its file replaced in place.
 const SIGNAL: &str = "x-meros-signal";
-
-/// The secrets and configs that a project brings along, by kind and name.
-pub type Values = BTreeMap<(&'static str, String), Content>;
-
-/// The value of a secret or config.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Content(pub Vec<u8>);
-
-impl fmt::Debug for Content {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.0.len())
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Section {

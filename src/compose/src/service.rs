@@ -1,40 +1,17 @@
-//! Maps one service to an app or a job: its image, command, variables and labels.
-//!
-//! The other steps are in [`options`], [`deploy`], [`ports`], [`storage`], [`secrets`], [`health`] and [`restart`].
+//! What the steps of the `mapping` read and change.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use meros_draft::units::{duration, seconds};
-use meros_draft::words::split;
-use meros_draft::{Draft, push, templates};
-use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
-use meros_proto::labels::{COMPOSE_DEFAULTS, DNS_OWN_NAMES, ENV_PREFIX, LINKS};
-use meros_services::labels;
+use meros_draft::{Draft, push};
 use serde_json::{Value, json};
 
 use crate::defaults::{Defaults, Deployed, KEPT};
-use crate::jobs::Kind;
+use crate::kind::Kind;
 use crate::names::ServiceNames;
-use crate::node::{Content, Node};
-use crate::project::{Project, read_text, shown};
+use crate::node::Node;
+use crate::project::Project;
 use crate::report::{Checked, Report};
-use crate::variables::{self, Variables};
-use crate::{
-    autoscale, deploy, domains, health, options, ordered, ports, restart, secrets, storage,
-};
-
-/// Beside those of [`options`].
-const KEYS: &str = "image build pull_policy privileged tty command entrypoint environment env_file \
-    labels label_file healthcheck stop_grace_period profiles extends depends_on links container_name \
-    networks network_mode ports expose volumes volumes_from configs secrets deploy restart scale cpus \
-    mem_limit mem_reservation gpus logging ulimits pre_start";
-const IGNORED: &str = "attach blkio_config cpu_count cpu_percent credential_spec develop external_links \
-    isolation models post_start pre_stop provider pull_refresh_after use_api_socket volume_driver";
-/// From SIGTERM to SIGKILL, in Docker Compose and Swarm.
-const STOP_GRACE: Duration = Duration::from_secs(10);
-
-type Step = fn(&mut Service<'_>) -> Checked;
+use crate::values::Values;
 
 /// A service while it becomes an app. A job is made from such a draft.
 pub(crate) struct Service<'a> {
@@ -51,38 +28,11 @@ pub(crate) struct Service<'a> {
     /// Whether its configs are part of its definition.
     pub(crate) embeds_configs: bool,
     /// The secrets and configs that the project stores.
-    pub(crate) values: &'a mut secrets::Values,
+    pub(crate) values: &'a mut Values,
     pub(crate) report: &'a mut Report,
 }
 
 impl Service<'_> {
-    pub(crate) fn map(&mut self) {
-        // Later steps look at what earlier ones have set.
-        let common: [Step; 13] = [
-            identity,
-            image,
-            command,
-            environment,
-            labels,
-            options::map,
-            storage::volumes,
-            secrets::map,
-            deploy::replicas,
-            ordered::map,
-            autoscale::map,
-            deploy::resources,
-            deploy::placement,
-        ];
-        let own: &[Step] = match self.kind {
-            Kind::App => &[health::map, ports::map, restart::map, deploy::updates],
-            Kind::Job | Kind::LikelyJob => &[],
-        };
-        for step in common.iter().chain(own).chain(&[domains::map as Step, expand_templates]) {
-            let result = step(self);
-            self.report.check(result);
-        }
-    }
-
     pub(crate) fn set(&mut self, field: &'static str, value: impl Into<Value>, from: &Node) {
         self.draft.set(field, value, &from.place());
     }
@@ -109,176 +59,14 @@ impl Service<'_> {
     }
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "it is a step")]
-fn expand_templates(service: &mut Service<'_>) -> Checked {
-    let (node, values) = (service.node, templates::values(&service.draft));
-    let warnings = match service.without_templates().filter(|_| !values.is_empty()) {
-        Some(why) => vec![format!("Swarm's templates aren't expanded: {why}")],
-        None => templates::turn_on(&mut service.draft, &values, &node.place()),
-    };
-    warnings.into_iter().for_each(|warning| service.report.warn(node, warning));
-    Ok(())
-}
-
-fn identity(service: &mut Service<'_>) -> Checked {
-    let Service { name, node, names, project, .. } = *service;
-    let id = |segment: &String| format!("{}/{segment}", project.id);
-    service.set("id", id(&names.segment), node);
-    if !names.apps_before.is_empty() {
-        service.set("dependencies", Value::from_iter(names.apps_before.iter().map(id)), node);
-    }
-    service.label(SERVICE_LABEL, name);
-    if let Some(defaults) = service.defaults.name() {
-        service.label(COMPOSE_DEFAULTS, defaults);
-    }
-    // Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
-    service.label(ENV_PREFIX, "MARATHON_");
-    for (label, values) in [
-        (labels::SEARCH, names.search_order(project)),
-        (labels::ALIASES, names.aliases.iter().map(String::as_str).collect()),
-        (DNS_OWN_NAMES, names.own_names.iter().map(String::as_str).collect()),
-        (LINKS, names.links.iter().map(String::as_str).collect()),
-    ] {
-        if !values.is_empty() {
-            service.label(label, &values.join(","));
-        }
-    }
-    service.report.keys(node, &format!("{KEYS} {}", options::keys()), IGNORED)
-}
-
-fn image(service: &mut Service<'_>) -> Checked {
-    let node = service.node;
-    node.entries()?;
-    match (node.get("image"), node.get("build")) {
-        (Some(_), Some(build)) => service.report.warn(build, "is ignored: agents pull 'image'"),
-        (None, Some(build)) => {
-            return Err(build.message("images aren't built: push one, and name it in 'image'"));
-        }
-        (_, None) => {}
-    }
-    let image = node.required("image")?;
-    let name = image.text()?.trim();
-    if name.is_empty()
-        || name.ends_with(':')
-        || name.starts_with('/')
-        || name.contains(char::is_whitespace)
-    {
-        return Err(image.message(format_args!("{name:?} is not the name of an image")));
-    }
-    *service.container() = json!({"type": "DOCKER", "docker": {"image": name}});
-    match node.text_at("pull_policy")? {
-        None | Some("missing" | "if_not_present") => {}
-        Some("always") => service.container()["docker"]["forcePullImage"] = true.into(),
-        Some(_) => service
-            .report
-            .warn(node.required("pull_policy")?, "is ignored: a missing image is pulled"),
-    }
-    if node.is_on("privileged")? {
-        service.container()["docker"]["privileged"] = true.into();
-    }
-    if node.is_on("tty")? {
-        service.set("tty", true, node);
-    }
-    let usual = (service.defaults != Defaults::Marathon).then_some(STOP_GRACE);
-    if let Some(grace) = node.parse_at("stop_grace_period", duration)?.or(usual) {
-        service.set("taskKillGracePeriodSeconds", seconds(grace), node);
-    }
-    Ok(())
-}
-
-/// Docker's option takes only the program, so the rest of an entry point goes before the command.
-fn command(service: &mut Service<'_>) -> Checked {
-    let (node, mut arguments) = (service.node, Vec::new());
-    if let Some(entrypoint) = node.get("entrypoint") {
-        let mut words = words(entrypoint, service.report)?.into_iter();
-        service.parameter("entrypoint", &words.next().unwrap_or_default());
-        arguments.extend(words);
-    }
-    if let Some(command) = node.get("command") {
-        arguments.extend(words(command, service.report)?);
-    }
-    if !arguments.is_empty() {
-        service.set("args", arguments, node.get("command").unwrap_or(node));
-    }
-    Ok(())
-}
-
-fn words(node: &Node, report: &mut Report) -> Checked<Vec<String>> {
-    if let Content::List(items) = &node.content {
-        return items.iter().map(|item| item.text().map(str::to_owned)).collect();
-    }
-    let words = node.parse(split)?;
-    if let Some(word) = words.iter().find(|word| matches!(word.as_str(), "&&" | "||" | "|" | ">")) {
-        report.warn(
-            node,
-            format_args!("no shell runs it, so {word} is an argument: use sh -c '...'"),
-        );
-    }
-    Ok(words)
-}
-
-fn environment(service: &mut Service<'_>) -> Checked {
-    let (node, outer) = (service.node, &service.project.variables);
-    let mut all = read_files(service, "env_file")?;
-    for (name, value) in node.entries_at("environment")? {
-        if name.is_empty() {
-            return Err(value.message("a variable has no name"));
-        }
-        let text = match value.is_null() {
-            true => outer.get(name).map(String::as_str),
-            false => Some(value.text()?),
-        };
-        match text {
-            Some(text) => all.insert(name.clone(), text.to_owned()),
-            None => all.remove(name),
-        };
-    }
-    if !all.is_empty() {
-        service.set("env", json!(all), node.get("environment").unwrap_or(node));
-    }
-    Ok(())
-}
-
-/// The variables of the files that `key` lists.
-fn read_files(service: &mut Service<'_>, key: &str) -> Checked<Variables> {
-    let (mut all, outer) = (Variables::new(), &service.project.variables);
-    for item in service.node.items_at(key)? {
-        let path = if item.is_map() { item.required("path")? } else { item };
-        let file = path.resolve(path.text()?);
-        if item.get("required").is_some() && !item.is_on("required")? && !file.exists() {
-            continue;
-        }
-        let text = read_text(&file).map_err(|why| item.message(why))?;
-        if item.word_at("format", &["raw"])?.is_some() {
-            let lines = text.lines().map(str::trim_start).filter(|line| !line.starts_with('#'));
-            let pairs = lines.filter_map(|line| line.split_once('='));
-            all.extend(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        } else {
-            let warnings = variables::read_file(&shown(&file), &text, outer, &mut all)?;
-            service.report.warnings.extend(warnings);
-        }
-    }
-    Ok(all)
-}
-
-/// As in Swarm, `labels` are those of the containers and `deploy.labels` those of the service.
-fn labels(service: &mut Service<'_>) -> Checked {
-    let node = service.node;
-    let text = |value: &Node| {
-        if value.is_null() { Ok(String::new()) } else { value.text().map(str::to_owned) }
-    };
-    let mut of_container = read_files(service, "label_file")?;
-    for (name, value) in node.entries_at("labels")? {
-        of_container.insert(name.clone(), text(value)?);
-    }
-    for (name, value) in of_container {
-        service.parameter("label", &format!("{name}={value}"));
-    }
-    for (name, value) in node.entries_at("deploy.labels")? {
-        if !service.draft.get("labels")[name].is_null() {
-            return Err(value.message("this label is set by `meros compose`"));
-        }
-        service.label(name, &text(value)?);
-    }
-    Ok(())
+pub(crate) fn definition<'a>(
+    service: &Service<'a>,
+    section: &str,
+    name: &str,
+    at: &Node,
+) -> Checked<&'a Node> {
+    let found = service.project.root.get(section).and_then(|all| all.entry(name));
+    found.ok_or_else(|| {
+        at.message(format_args!("{name:?} isn't defined in the top-level '{section}'"))
+    })
 }

@@ -10,17 +10,18 @@ use meros_proto::spelling::suggestion;
 use serde_json::{Value, json};
 
 use crate::defaults::{Defaults, Deployed, Usual};
-use crate::jobs::{self, Job, Kind, Kinds};
+use crate::jobs::{self, Job, Kinds};
+use crate::kind::Kind;
 use crate::names::{Member, Names};
 use crate::networks::{Attachment, Fabric, Networks};
 use crate::node::Node;
 use crate::order::{self, Step};
 use crate::project::Project;
 use crate::report::{Checked, Report};
-use crate::secrets::Values;
 use crate::service::Service;
+use crate::values::Values;
 use crate::yaml::Budget;
-use crate::{networks, ports};
+use crate::{mapping, networks, ports};
 
 const SERVICES_MAX: usize = 1_000;
 
@@ -100,7 +101,7 @@ impl Stack {
                 values: if is_selected { &mut self.values } else { &mut unused },
                 report: if is_selected { report } else { &mut unheard },
             };
-            service.map();
+            mapping::map(&mut service);
             budget
                 .spend(service.draft.definition().to_string().len())
                 .map_err(|why| node.message(why))?;

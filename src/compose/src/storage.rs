@@ -13,7 +13,7 @@ use crate::node::{Node, count, switch};
 use crate::ordered;
 use crate::project::Project;
 use crate::report::Checked;
-use crate::service::Service;
+use crate::service::{Service, definition};
 
 /// The key of a top-level volume that makes it a persistent volume of Marathon.
 pub(crate) const SIZE: &str = "x-meros-size";
@@ -342,41 +342,6 @@ fn persistent(service: &mut Service<'_>, mount: &Mount<'_>, volume: &Node, size:
     // Reservations need a role, and the name of the top-level group is always allowed.
     service.set("role", project.namespace().unwrap_or(project.id.trim_start_matches('/')), volume);
     Ok(())
-}
-
-pub(crate) fn definition<'a>(
-    service: &Service<'a>,
-    section: &str,
-    name: &str,
-    at: &Node,
-) -> Checked<&'a Node> {
-    let found = service.project.root.get(section).and_then(|all| all.entry(name));
-    found.ok_or_else(|| {
-        at.message(format_args!("{name:?} isn't defined in the top-level '{section}'"))
-    })
-}
-
-/// Docker's name for a volume, network, secret or config of the project.
-pub(crate) fn docker_name(
-    project: &Project,
-    key: &str,
-    definition: Option<&Node>,
-) -> Checked<String> {
-    if let Some(node) = definition {
-        if let Some(name) = node.text_at("name")?.or(node.text_at("external.name")?) {
-            return Ok(name.to_owned());
-        }
-        if is_external(node)? {
-            return Ok(key.to_owned());
-        }
-    }
-    Ok(format!("{}_{key}", project.name))
-}
-
-/// `external: true`, or the older `external: {name: NAME}`.
-pub(crate) fn is_external(node: &Node) -> Checked<bool> {
-    node.get("external")
-        .map_or(Ok(false), |it| if it.is_map() { Ok(true) } else { it.parse(switch) })
 }
 
 /// Permissions as YAML 1.1 reads numbers: octal only after a 0.
