@@ -27,8 +27,9 @@ use super::flags::Flags;
 use super::journal::Journal;
 use super::ledger::Ledger;
 use super::shared::SharedNetworks;
-use super::stream::{Leader, NO_LEADER};
+use super::stream::{Joining, NO_LEADER};
 use crate::containerizer::Privileges;
+use crate::registration::{Leader, follow};
 
 /// Longer than an election, and the agents' return to the new leader.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -164,7 +165,8 @@ impl Opened {
             }
         };
         let (events, heard) = mpsc::channel(EVENTS_MAX);
-        let following = leader.follow(events, Arc::clone(&self.networks.0.hurry));
+        let (identities, hurry) = (leader.identities, Arc::clone(&self.networks.0.hurry));
+        let following = follow(leader.registration, Joining { identities, events, hurry });
         let applying = self.applier.run(self.orders, heard, done.clone());
         tokio::join!(
             done.run_until_cancelled(following),

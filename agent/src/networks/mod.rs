@@ -53,4 +53,3 @@ pub use handle::Networks;
 pub(crate) use handle::{Attachment, JOURNAL, Opened, Place};
 pub use meros_agent_services::FALLBACK_VERB;
 pub use shared::SharedNetworks;
-pub(crate) use stream::Leader;

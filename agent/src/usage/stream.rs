@@ -1,8 +1,10 @@
 //! The `Report` stream, on the connection of the agent's link.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_runtime::backoff::Backoff;
 use meros_usage_link::sampling_client::SamplingClient;
 use meros_usage_link::{AgentSamples, SamplingSettings};
 use tokio::sync::{mpsc, watch};
@@ -14,7 +16,7 @@ use tracing::debug;
 use super::{Meter, simulated};
 use crate::limits::Limits;
 use crate::mailbox::Mailbox;
-use crate::registration::Registration;
+use crate::registration::{LeaderStream, Registration, follow};
 use crate::sandbox::look;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -37,42 +39,49 @@ impl Source {
 
 /// Reports to whichever master the agent is registered with, until its link has ended.
 pub(crate) async fn report(
-    mut registration: watch::Receiver<Option<Registration>>,
+    registration: watch::Receiver<Option<Registration>>,
     core: Mailbox,
-    mut source: Source,
+    source: Source,
 ) {
-    loop {
-        let current = registration.borrow_and_update().clone();
-        source.limits().into_iter().for_each(Limits::lose_leader);
-        let reporting = async {
-            if let Some(current) = current {
-                keep_open(&current, &core, &mut source).await;
-            }
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            () = reporting => {}
-            changed = registration.changed() => if changed.is_err() { return },
+    source.limits().into_iter().for_each(Limits::lose_leader);
+    follow(registration, Reporting { core, source }).await;
+}
+
+struct Reporting {
+    core: Mailbox,
+    source: Source,
+}
+
+impl LeaderStream for Reporting {
+    const PAUSES: Backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+
+    async fn carry(
+        &mut self,
+        to: &Registration,
+        pauses: &mut Backoff,
+    ) -> Result<Infallible, Status> {
+        // A new leader is busy with registrations.
+        sleep(rand::random_range(PAUSE_MIN / 4..=PAUSE_MIN)).await;
+        match send(to, &self.core, &mut self.source, pauses).await {
+            // The master is of a release without samples.
+            Err(status) if status.code() == Code::Unimplemented => std::future::pending().await,
+            Err(status) => Err(status),
+            Ok(()) => Err(Status::unavailable("the stream ended")),
         }
+    }
+
+    async fn close(&mut self, failure: Option<Status>) {
+        debug!(?failure, "the stream of usage samples has ended");
+        self.source.limits().into_iter().for_each(Limits::lose_leader);
     }
 }
 
-/// Returns if the master is of a release without samples.
-async fn keep_open(registration: &Registration, core: &Mailbox, source: &mut Source) {
-    let mut pause = PAUSE_MIN;
-    loop {
-        // At first too: a new leader is busy with registrations.
-        sleep(rand::random_range(pause / 4..=pause)).await;
-        match send(registration, core, source).await {
-            Err(status) if status.code() == Code::Unimplemented => return,
-            ended => debug!(?ended, "the stream of usage samples has ended"),
-        }
-        source.limits().into_iter().for_each(Limits::lose_leader);
-        pause = PAUSE_MAX.min(pause * 2);
-    }
-}
-
-async fn send(to: &Registration, core: &Mailbox, source: &mut Source) -> Result<(), Status> {
+async fn send(
+    to: &Registration,
+    core: &Mailbox,
+    source: &mut Source,
+    pauses: &mut Backoff,
+) -> Result<(), Status> {
     let (queue, queued) = mpsc::channel(1);
     let (agent_id, follows_policy) = (to.agent.to_string(), source.limits().is_some());
     let first = AgentSamples { agent_id, follows_policy, ..AgentSamples::default() };
@@ -82,6 +91,7 @@ async fn send(to: &Registration, core: &Mailbox, source: &mut Source) -> Result<
     let Some(SamplingSettings { interval_ms, salt, .. }) = answers.message().await? else {
         return Ok(());
     };
+    pauses.reset();
     let interval = Duration::from_millis(interval_ms.into()).max(INTERVAL_MIN);
     let limits = source.limits().cloned();
     let following = async {

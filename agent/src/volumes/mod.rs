@@ -35,6 +35,7 @@ mod owners;
 mod reports;
 mod state;
 mod stored;
+mod stream;
 mod trash;
 mod upkeep;
 mod writers;

@@ -18,7 +18,9 @@ use tracing::{info, warn};
 use super::folder::{Name, Record};
 use super::leader::name_of;
 use super::state::Volumes;
+use super::stream::DutyStream;
 use crate::mailbox::Mailbox;
+use crate::registration::{Leader, follow};
 
 /// A task that restarts within this time needs no new claim. It also spaces out repeated jobs.
 const LINGER: Duration = Duration::from_secs(2);
@@ -34,17 +36,12 @@ enum Job {
 
 impl Volumes {
     /// Works until it is dropped.
-    pub(crate) async fn run(
-        self: Arc<Self>,
-        way: crate::networks::Leader,
-        hostname: String,
-        core: Mailbox,
-    ) {
+    pub(crate) async fn run(self: Arc<Self>, way: Leader, hostname: String, core: Mailbox) {
         let key = self.key.wait().await.clone();
         let agent = Agent { id: String::new(), hostname, key, confirms_trash: true };
         let sending = self.send_moving(RoleClient::new(way.identities.clone()));
         tokio::join!(
-            self.leader.follow(&self, way, agent),
+            follow(way.registration, DutyStream::new(&self, way.identities, agent)),
             self.tend_trash(),
             self.watch_mounts(&core),
             self.start_jobs(),
