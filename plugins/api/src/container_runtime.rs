@@ -361,7 +361,7 @@ pub struct Session {
     pub input: Option<mpsc::Sender<Bytes>>,
     /// What it writes; ends when the process has closed its output.
     pub output: mpsc::Receiver<Output>,
-    /// Changes of the terminal's size.
+    /// Changes of the terminal's size. A runtime bounds the queue by reading it also while the input is stuck.
     pub resize: mpsc::UnboundedSender<TerminalSize>,
     /// How it ended.
     pub exit: oneshot::Receiver<ExitStatus>,

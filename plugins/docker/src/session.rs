@@ -164,7 +164,9 @@ impl Terminal<'_> {
         daemon: &Daemon,
         mut sizes: mpsc::UnboundedReceiver<TerminalSize>,
     ) -> Infallible {
-        while let Some(size) = sizes.recv().await {
+        while let Some(first) = sizes.recv().await {
+            // A client can send them faster than the daemon answers.
+            let size = std::iter::from_fn(|| sizes.try_recv().ok()).last().unwrap_or(first);
             // It fails when there is no terminal.
             let _ = match self {
                 Self::Exec(id) => daemon.resize_exec(id, size).await,

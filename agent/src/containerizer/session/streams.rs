@@ -33,14 +33,29 @@ pub(super) async fn write_input(
             biased;
             Some(size) = sizes.recv() => drop(stdin.as_ref().map(|it| resize_terminal(it, size))),
             data = input.recv() => match (data, &stdin) {
-                (Some(data), Some(open)) if write_all(open, data.clone()).await.is_ok() => {}
+                (Some(data), Some(open)) if write_and_resize(open, data.clone(), &mut sizes).await.is_ok() => {}
                 (Some(_), _) => stdin = None,
                 (None, _) => break,
             },
         }
     }
-    drop(stdin);
+    drop((stdin, sizes));
     std::future::pending().await
+}
+
+/// A program may never read its input, and nothing else bounds the queue of sizes.
+async fn write_and_resize(
+    stdin: &AsyncFd<OwnedFd>,
+    data: Bytes,
+    sizes: &mut mpsc::UnboundedReceiver<TerminalSize>,
+) -> io::Result<()> {
+    let mut writing = std::pin::pin!(write_all(stdin, data));
+    loop {
+        tokio::select! {
+            written = &mut writing => return written,
+            Some(size) = sizes.recv() => drop(resize_terminal(stdin, size)),
+        }
+    }
 }
 
 async fn write_all(stdin: &AsyncFd<OwnedFd>, mut data: Bytes) -> io::Result<()> {
@@ -91,5 +106,32 @@ pub(super) async fn read_output_until(
         if output.send(stream(Bytes::copy_from_slice(&buffer[..length]))).await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rustix::fs::{Mode, OFlags, open};
+    use rustix::termios::tcgetwinsize;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_terminal_is_resized_while_nothing_reads_its_input() {
+        let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let terminal = open("/dev/ptmx", flags, Mode::empty()).unwrap();
+        let ((write, input), (resize, sizes)) = (mpsc::channel(1), mpsc::unbounded_channel());
+        tokio::spawn(write_input(Some(terminal.try_clone().unwrap()), input, sizes));
+        // The second waits until the first is being written.
+        for _ in 0..2 {
+            write.send(vec![b'\n'; BUFFERED_BYTES_MAX].into()).await.unwrap();
+        }
+
+        resize.send(TerminalSize { rows: 50, columns: 132 }).unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(write.capacity(), 0, "the input is stuck");
+        assert_eq!(tcgetwinsize(&terminal).unwrap().ws_col, 132);
     }
 }
