@@ -42,6 +42,7 @@ pub(crate) fn start_runtimes(
             .create(agent.clone(), events)
             .map_err(|reason| RunError::Runtime { kind, reason })?;
         created.get_or_init(|| Arc::downgrade(&runtime));
+        // The host's containers bound the queue: each causes a few orders.
         let (sender, orders) = mpsc::unbounded_channel();
         let hurry = CancellationToken::new();
         drivers.push(Driver {

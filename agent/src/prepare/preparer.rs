@@ -85,6 +85,7 @@ impl Preparer {
             hooks.iter().for_each(|hook| hook.recover(&container, &mut own));
             additions.set(container, own);
         }
+        // The host's containers bound the queue: each causes a few orders.
         let (sender, orders) = mpsc::unbounded_channel();
         let preparations = Preparations { orders: sender, additions: additions.clone() };
         (Self { hooks: hooks.into(), additions, orders, answers, abandoned }, preparations)

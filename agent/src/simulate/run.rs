@@ -100,6 +100,7 @@ pub(crate) async fn run(
     let mut containers = Containers::new(fresh(&mut rng));
     let found = adopt(&agents, &simulation.terms, &mut containers);
     let (links, handles) = links(&config, &hosts, &membership.identities(), &mut rng);
+    // The simulated containers bound the queue: each causes a few orders.
     let (to_containers, orders) = mpsc::unbounded_channel();
     let (all_ended, mut has_ended) = oneshot::channel();
     let ended = Ended::new(hosts.len(), all_ended);

@@ -102,6 +102,7 @@ impl Framework for BatchFramework {
         core.set_chronos_recipients(notify.chronos_hooks().map(|(to, ..)| to).collect());
         let master = Arc::new(MasterClient::new(Arc::clone(&term.master)));
         let lister = Arc::clone(&master);
+        // The core's limit of pending notices bounds the queue.
         let (notices, queue) = mpsc::unbounded_channel();
         let perform = move |effect| match effect {
             Effect::ListAgents => lister.want_agents(),

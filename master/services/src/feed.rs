@@ -86,6 +86,7 @@ impl Feed {
         self.hub.wanted.cancelled().await;
         let (ended, pages) = (CancellationToken::new(), self.connections.changes.clone());
         let _leading = ended.clone().drop_guard();
+        // The agents bound the queue: each is named once when it falls silent.
         let (suspects, silent) = mpsc::unbounded_channel();
         let _reporting =
             AbortOnDropHandle::new(tokio::spawn(report_suspects(silent, self.inbox.clone())));
