@@ -192,12 +192,18 @@ impl ClusterNetwork {
             State::Empty => return Ok(()),
             State::Installed(installed) => installed,
         };
-        let filtered = installed.update_filter(view, changes, &mut self.services, &self.sweeper);
-        let applied = filtered.and_then(|()| {
+        // Relaying to a peer without a route gives senders an error. But a peer that takes over another's
+        // addresses must get no route until the filter has forgotten their rights.
+        let only_adds_peers =
+            !changes.iter().any(|it| matches!(it, Change::Peer { before: Some(_), .. }));
+        let (early, late) = if only_adds_peers { (changes, &[][..]) } else { (&[][..], changes) };
+        let mut update = || {
+            installed.update_tunnel(view, early, &self.netlink, &mut self.guard)?;
+            installed.update_filter(view, changes, &mut self.services, &self.sweeper)?;
             installed.admit(changes, &self.links);
-            installed.update_tunnel(view, changes, &self.netlink, &mut self.guard)
-        });
-        applied.or_else(|error| {
+            installed.update_tunnel(view, late, &self.netlink, &mut self.guard)
+        };
+        update().or_else(|error| {
             info!(%error, "could not update the cluster network; writing it anew");
             self.state = State::Unknown;
             self.reconcile(view)

@@ -3,6 +3,8 @@
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use meros_agent_network::order::{BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC};
 use meros_agent_network::{Access, Bridge};
@@ -262,6 +264,29 @@ fn datagrams_keep_to_the_tunnel_while_their_member_restarts() {
         check([&earlier, &meanwhile], []);
     }
     assert_all_was_encrypted(&lab, capture);
+}
+
+#[test]
+fn a_sender_gets_no_error_while_its_host_learns_of_a_new_peer() {
+    let Some(mut lab) = Lab::new() else { return };
+    lab.add(at(1, 2), "red").ports =
+        vec![PortMapping { host_port: PUBLIC_PORT.into(), container_port: 80, udp: true }];
+    lab.unheard = Some(1);
+    lab.publish();
+    let port = (lab.hosts[1].address, PUBLIC_PORT);
+    let sender = lab.hosts[0].namespace.enter(|| UdpSocket::bind("0.0.0.0:0").unwrap());
+
+    let (running, stopped) = mpsc::channel::<()>();
+    let sending = std::thread::spawn(move || {
+        while stopped.recv_timeout(Duration::from_micros(100)) == Err(RecvTimeoutError::Timeout) {
+            sender.send_to(b"question", port).unwrap();
+        }
+    });
+    lab.unheard = None;
+    lab.publish();
+    drop(running);
+    sending.join().unwrap();
+    check([&Client::new(&lab.hosts[0].namespace, port, true)], []);
 }
 
 #[test]
