@@ -10,7 +10,7 @@ use crate::cluster::Role;
 use crate::home::Home;
 use crate::linearizable::{Asked, Call, Told, check};
 use crate::masters::{CHANGING, three};
-use crate::wait::{until, within_patience};
+use crate::wait::{PATIENCE, until, within_patience};
 
 async fn master(home: &Home, port: &str) -> Role {
     Role::start(home, "master", &["--port", port, "--work-dir", &home.join("master")]).await
@@ -100,7 +100,8 @@ async fn the_state_store_of_three_masters_is_linearizable_while_each_is_killed()
         masters[number].process.ended().await;
         // The other masters continue meanwhile.
         let rows = Transaction::new().put("other", "row");
-        let others = Masters::new(&addresses, "other", None).expect("addresses");
+        let others =
+            Masters::new(&addresses, "other", None).expect("addresses").patient_for(PATIENCE);
         others.commit(rows).await.expect("two are enough");
         let (_, port) = addresses[number].rsplit_once(':').expect("it has a port");
         let work_dir = home.join(&format!("master-{}", number + 1));
@@ -119,7 +120,7 @@ type Callers = Vec<tokio::task::JoinHandle<Vec<Call>>>;
 fn callers(masters: &[String]) -> Callers {
     let began = Instant::now();
     let caller = |caller| {
-        let store = Masters::new(masters, "test", None).expect("addresses");
+        let store = Masters::new(masters, "test", None).expect("addresses").patient_for(PATIENCE);
         tokio::spawn(async move {
             let mut calls = Vec::new();
             for number in 0..60 {
