@@ -2,8 +2,9 @@
 //! own, which no rule in ours can overrule. Our own tables still decide what passes.
 
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use meros_runtime::sync::lock;
 use tracing::warn;
 
 use crate::order::BALANCED;
@@ -96,7 +97,7 @@ impl Opening {
     }
 
     fn lock(&self) -> MutexGuard<'_, bool> {
-        self.is_open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.is_open)
     }
 
     fn iptables(&self, verb: &str, rule: &str) -> bool {

@@ -6,10 +6,11 @@
 
 use std::os::fd::AsRawFd;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
 
+use meros_runtime::sync::lock;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket,
 };
@@ -89,7 +90,7 @@ impl Table {
     /// # Errors
     /// As [`run_nft`].
     pub fn write(&self, script: &str) -> io::Result<()> {
-        let mut handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handle = lock(&self.handle);
         run_nft(&[], script)?;
         *handle = self.read_handle().or(*handle);
         Ok(())
@@ -102,7 +103,7 @@ impl Table {
 
     /// Blocks.
     pub fn is_intact(&self) -> bool {
-        let handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner);
+        let handle = lock(&self.handle);
         self.has_rules() && (handle.is_none() || self.read_handle() == *handle)
     }
 

@@ -1,11 +1,12 @@
 //! Notices that another program has changed what is ours, and runs timers. It has a thread of its own.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
 use meros_networks::overlap;
+use meros_runtime::sync::lock;
 use netlink_packet_core::{NetlinkBuffer, NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::RouteNetlinkMessage as Message;
 use nix::libc;
@@ -88,7 +89,7 @@ impl Guard {
 
     /// Calls back at once if a device has changed meanwhile.
     pub(super) fn expect(&self, netlink: &Netlink, expected: Expected) {
-        *self.expected.lock().unwrap_or_else(PoisonError::into_inner) = expected.clone();
+        *lock(&self.expected) = expected.clone();
         if expected.devices_have_changed(netlink) {
             self.runtime.spawn(call_back(Arc::clone(&self.on_loss), PAUSE));
         }
@@ -120,7 +121,7 @@ async fn repeat_handshakes(device: Weak<Mutex<WireGuard>>, on_loss: OnLoss) {
     loop {
         let Some(device) = device.upgrade() else { return };
         let step = move || {
-            let mut device = device.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut device = lock(&device);
             device.repeat_handshakes().map(|()| device.has_pending_handshakes())
         };
         match spawn_blocking(step).await {
@@ -158,7 +159,7 @@ impl Watcher {
     }
 
     fn is_loss(&self, message: &[u8]) -> bool {
-        let expected = self.expected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let expected = lock(&self.expected).clone();
         let header = NetlinkBuffer::new(message);
         if expected.pools.is_empty() || self.own.contains(&header.port_number()) {
             return false;

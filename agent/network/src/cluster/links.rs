@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ipnet::Ipv4Net;
+use meros_runtime::sync::lock;
 use netlink_packet_route::link::LinkAttribute;
 
 use super::LINKS;
@@ -67,7 +68,7 @@ impl Links {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Connector> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 
