@@ -54,3 +54,7 @@ pub const BRIDGED_TTL: u8 = 192;
 pub const TRACE_TTL: u8 = 32;
 /// What the TTL of those containers' packets can be on arrival.
 pub const BRIDGED_TTLS: &str = "{ 0-32, 161-192 }";
+/// The TTL that a host gives to packets for members, if it is only their NAT router.
+pub const ROUTED_TTL: u8 = 224;
+/// What it can be on arrival.
+pub const ROUTED_TTLS: &str = "193-224";

@@ -52,7 +52,13 @@ pub(super) fn unencrypted(leaks: &Leaks) -> impl Iterator<Item = String> {
              Check that the agent there runs, and that no program runs `nft flush ruleset` there."
         )
     });
-    sent.into_iter().chain(received)
+    let refused = named(&leaks.refused).map(|hosts| {
+        format!(
+            "In the last minute, connections to members came from {hosts} outside the tunnel, and were refused. \
+             Check that the agent there runs. Other clients with that address need a published port or a domain."
+        )
+    });
+    [sent, received, refused].into_iter().flatten()
 }
 
 fn named<T: ToString>(hosts: &BTreeSet<T>) -> Option<String> {

@@ -22,6 +22,8 @@ pub(super) const UNENCRYPTED_SET: &str = "unencrypted";
 pub(super) const UNENCRYPTED_MAX: usize = 256;
 /// The peers that have sent payload to a member outside the tunnel, although they should relay.
 pub(super) const EXPOSED_SET: &str = "exposed";
+/// The peers whose new TCP connections to members wait, because they aren't relayed.
+pub(super) const REFUSED_SET: &str = "refused";
 /// The UDP ports of peers whose member has lately ended. They are still relayed.
 pub(super) const VACANT_SET: &str = "vacant";
 
@@ -46,12 +48,15 @@ pub(super) struct Leaks {
     pub(super) sent_to: BTreeSet<SocketAddrV4>,
     /// The [`EXPOSED_SET`].
     pub(super) received_from: BTreeSet<Ipv4Addr>,
+    /// The [`REFUSED_SET`].
+    pub(super) refused: BTreeSet<Ipv4Addr>,
 }
 
 /// `netfilter` is a socket of that protocol.
 pub(super) fn leaks(netfilter: &Netlink) -> io::Result<Leaks> {
     let received_from = addresses(netfilter, EXPOSED_SET)?.into_iter().collect();
-    Ok(Leaks { sent_to: ports(netfilter, UNENCRYPTED_SET)?, received_from })
+    let refused = addresses(netfilter, REFUSED_SET)?.into_iter().collect();
+    Ok(Leaks { sent_to: ports(netfilter, UNENCRYPTED_SET)?, received_from, refused })
 }
 
 /// The elements of a set of addresses.
@@ -81,7 +86,7 @@ pub(super) fn script_to_keep(mapped: BTreeSet<SocketAddrV4>, is_lost: bool) -> i
         _ => mapped,
     };
     let vacant = ports(&netfilter, VACANT_SET).unwrap_or_default();
-    let Leaks { sent_to, received_from } = leaks(&netfilter).unwrap_or_default();
+    let Leaks { sent_to, received_from, .. } = leaks(&netfilter).unwrap_or_default();
     let commands = [
         command("add", ANSWERING_SET, answering.iter().map(key_of)),
         command("add", VACANT_SET, vacant.iter().map(key_of)),

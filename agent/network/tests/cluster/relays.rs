@@ -97,6 +97,13 @@ fn with_server(relays: bool) -> Option<Lab> {
     Some(lab)
 }
 
+fn put_router_between_hosts(lab: &Lab) {
+    lab.lan.shell("cd /proc/sys/net/ipv4; echo 1 > ip_forward; echo 0 | tee conf/*/send_redirects");
+    for (host, other) in lab.hosts.iter().zip(lab.hosts.iter().rev()) {
+        host.namespace.shell(&format!("ip route add {} via {}", other.address, OUTSIDE[0]));
+    }
+}
+
 /// Containers on a new bridge of this host.
 fn bridged<const COUNT: usize>(lab: &Lab, host: usize) -> [Namespace; COUNT] {
     let access = Access { publish_address: Ipv4Addr::UNSPECIFIED, is_routed: false };
@@ -304,6 +311,7 @@ fn a_program_of_the_host_can_take_the_port_of_an_ended_member() {
 #[test]
 fn a_connection_waits_for_the_tunnel_if_its_host_has_not_heard_of_the_member() {
     let Some(mut lab) = with_server(true) else { return };
+    put_router_between_hosts(&lab);
     let [container] = bridged(&lab, 0);
     let port = (lab.hosts[1].address, PUBLIC_PORT + 1);
     lab.add(at(1, 3), "red").ports =
@@ -314,6 +322,8 @@ fn a_connection_waits_for_the_tunnel_if_its_host_has_not_heard_of_the_member() {
     let capture = capture_among(&lab, ALL_BUT_SYNS);
     let early = [&lab.hosts[0].namespace, &container].map(|from| Client::new(from, port, false));
     check(&lab.clients(at(0, 2), OUTSIDE[0], 80), &early);
+    let report = format!("connections to members came from {} outside", lab.hosts[0].address);
+    until(&report, || lab.hosts[1].problems().contains(&report));
     lab.unheard = None;
     lab.publish();
     check(&early, []);
@@ -328,7 +338,7 @@ fn a_host_without_its_table_is_refused_and_reported_until_it_relays_again() {
     let earlier = clients(&[(&lab.hosts[0].namespace, port)]);
     check(&earlier, []);
 
-    lab.hosts[0].disturb("nft flush ruleset");
+    lab.hosts[0].disturb("nft flush ruleset; echo 128 > /proc/sys/net/ipv4/ip_default_ttl");
     let later = clients(&[(&lab.hosts[0].namespace, port)]);
     check(&clients(&[(&lab.lan, port)]), earlier.iter().chain(&later));
     let report = format!("unencrypted packets for members came from {},", lab.hosts[0].address);
@@ -343,6 +353,7 @@ fn a_host_without_its_table_is_refused_and_reported_until_it_relays_again() {
 #[test]
 fn clients_behind_a_peer_that_is_their_nat_router_reach_a_member() {
     let Some(lab) = with_server(true) else { return };
+    put_router_between_hosts(&lab);
     let ([near, far], laptop) = (&lab.hosts, Namespace::new().unwrap());
     near.namespace.shell(&format!(
         "ip link add vpn up type veth peer eth0 netns {}; ip address add 203.0.113.1/24 dev vpn

@@ -6,13 +6,16 @@
 
 use super::script::listed;
 use super::skeleton::Skeleton;
-use crate::cluster::records::{ANSWERING_SET, EXPOSED_SET, UNENCRYPTED_SET, VACANT_SET};
-use crate::order::{BALANCED, BRIDGED_TTL, MEMBER_TTL, OWN_RELAYS, RELAYED, TRACE_TTL, TUNNELLED};
+use crate::cluster::records::{
+    ANSWERING_SET, EXPOSED_SET, REFUSED_SET, UNENCRYPTED_SET, VACANT_SET,
+};
+use crate::order::{
+    BALANCED, BRIDGED_TTL, BRIDGED_TTLS, MEMBER_TTLS, OWN_RELAYS, RELAYED, ROUTED_TTL, ROUTED_TTLS,
+    TRACE_TTL, TUNNELLED,
+};
 
 /// From the first port that Linux gives to clients.
 pub(super) const CLIENT_PORTS: &str = "32768-65535";
-/// That of a program of a peer, if no router is between the hosts.
-const HOST_TTL: u8 = 64;
 
 impl Skeleton<'_> {
     /// A connection that has had an answer keeps its path, since NAT has tied it to its device.
@@ -63,22 +66,32 @@ impl Skeleton<'_> {
 
     /// Judges what a peer that should relay has sent to a member over the LAN. The peer hasn't heard of the port
     /// yet, or has lost its table. A SYN has no payload, and is repeated through the tunnel once the peer can.
+    /// That is usual while a member starts, so only a SYN that comes this way twice is reported.
     ///
-    /// A peer may also be the NAT router of other hosts, for which it doesn't relay. Their TTLs are lower.
+    /// A peer may also be the NAT router of other hosts, for which it doesn't relay. It marks their packets in `routed`.
+    /// Containers keep the TTLs by which ports refuse them.
     pub(super) fn bypasses(&self) -> String {
-        let (address, lowest_bridged) = (self.address, MEMBER_TTL + 1);
+        let (address, attempt) = (self.address, "ip saddr . tcp sport . ip daddr");
         format!(
             "chain exposed {{
                 update @{EXPOSED_SET} {{ ip saddr }}
                 drop
+            }}
+            chain refused {{
+                {attempt} @waiting update @{REFUSED_SET} {{ ip saddr }}
+                update @waiting {{ {attempt} }}
+                drop
+            }}
+            chain routed {{
+                ip ttl != {MEMBER_TTLS} ip ttl != {BRIDGED_TTLS} ip ttl set {ROUTED_TTL}
             }}
             chain bypassing {{
                 ct mark & {BALANCED} != 0 return
                 ct mark & {RELAYED} != 0 meta l4proto {{ tcp, udp }} goto exposed
                 ct status confirmed return
                 ct original ip daddr != {address} return
-                ip ttl != {{ {HOST_TTL}, {lowest_bridged}-{BRIDGED_TTL} }} return
-                tcp flags & syn == syn counter drop
+                ip ttl {ROUTED_TTLS} return
+                tcp flags & syn == syn goto refused
                 meta l4proto udp goto exposed
             }}\n"
         )

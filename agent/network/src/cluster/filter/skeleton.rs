@@ -16,7 +16,8 @@ use super::relays::CLIENT_PORTS;
 use super::script::{DESTINATION, listed};
 use crate::cluster::layout::Layout;
 use crate::cluster::records::{
-    ANSWERING_SET, EXPOSED_SET, TRIED_SET, UNENCRYPTED_MAX, UNENCRYPTED_SET, VACANT_SET,
+    ANSWERING_SET, EXPOSED_SET, REFUSED_SET, TRIED_SET, UNENCRYPTED_MAX, UNENCRYPTED_SET,
+    VACANT_SET,
 };
 use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
@@ -66,6 +67,8 @@ impl Skeleton<'_> {
                 set relaying {{ type ipv4_addr; }}
                 set {VACANT_SET} {{ type ipv4_addr . inet_service; flags timeout; timeout 10m; }}
                 set {EXPOSED_SET} {{ type ipv4_addr; flags dynamic, timeout; timeout 1h; size 65536; }}
+                set waiting {{ type ipv4_addr . inet_service . ipv4_addr; flags dynamic, timeout; timeout 1m; size 65536; }}
+                set {REFUSED_SET} {{ type ipv4_addr; flags dynamic, timeout; timeout 1m; size 65536; }}
                 set {ANSWERING_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 7d; size 65536; }}
                 set {UNENCRYPTED_SET} {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1h; size {UNENCRYPTED_MAX}; }}
                 set remote_ports {{ type ipv4_addr . inet_proto . inet_service; }}
@@ -263,6 +266,7 @@ impl Skeleton<'_> {
                 ip daddr {pools} drop
                 ip saddr {pools} ct direction original drop
                 ct mark & {RELAYED} != 0 ct direction original drop
+                ct status snat ip daddr . meta l4proto . th dport @relayed_ports jump routed
             }}\n"
         )
     }
