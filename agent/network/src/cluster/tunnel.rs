@@ -2,9 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::os::unix::fs::MetadataExt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::{fs, io};
 
+use meros_runtime::sync::lock;
 use netlink_packet_route::link::{InfoData, InfoKind, InfoVxlan, LinkAttribute};
 use netlink_packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage,
@@ -107,7 +108,7 @@ impl Tunnel {
     }
 
     pub(super) fn wireguard(&self) -> Option<MutexGuard<'_, WireGuard>> {
-        Some(self.wireguard.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+        self.wireguard.as_deref().map(lock)
     }
 
     pub(super) fn shared_wireguard(&self) -> Option<&Arc<Mutex<WireGuard>>> {
