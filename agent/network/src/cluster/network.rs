@@ -20,7 +20,7 @@ use super::filter::{
 use super::guard::{Expected, Guard};
 use super::layout::{Host, Layout, Overlaps, gateway_of};
 use super::links::Links;
-use super::paths::Paths;
+use super::paths::{Paths, split_changed_peers};
 use super::probes::{Fault, Probes};
 use super::sweeper::Sweeper;
 use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
@@ -194,14 +194,12 @@ impl ClusterNetwork {
         };
         // Relaying to a peer without a route gives senders an error. But a peer that takes over another's
         // addresses must get no route until the filter has forgotten their rights.
-        let only_adds_peers =
-            !changes.iter().any(|it| matches!(it, Change::Peer { before: Some(_), .. }));
-        let (early, late) = if only_adds_peers { (changes, &[][..]) } else { (&[][..], changes) };
+        let (early, late) = split_changed_peers(view.peers(), changes);
         let mut update = || {
-            installed.update_tunnel(view, early, &self.netlink, &mut self.guard)?;
+            installed.update_tunnel(view, &early, &self.netlink, &mut self.guard)?;
             installed.update_filter(view, changes, &mut self.services, &self.sweeper)?;
             installed.admit(changes, &self.links);
-            installed.update_tunnel(view, late, &self.netlink, &mut self.guard)
+            installed.update_tunnel(view, &late, &self.netlink, &mut self.guard)
         };
         update().or_else(|error| {
             info!(%error, "could not update the cluster network; writing it anew");
@@ -427,19 +425,13 @@ impl Installed {
     fn update_tunnel(
         &mut self,
         view: &View,
-        changes: &[Change],
+        hosts: &[&str],
         netlink: &Netlink,
         guard: &mut Guard,
     ) -> io::Result<()> {
         let Ok(tunnel) = &self.tunnel else { return Ok(()) };
-        let mut has_changed = false;
-        for change in changes {
-            if let Change::Peer { host, .. } = change {
-                self.paths.update(view, host);
-                has_changed = true;
-            }
-        }
-        if has_changed {
+        if !hosts.is_empty() {
+            hosts.iter().for_each(|host| self.paths.update(view, host));
             tunnel.update(netlink, &mut self.paths)?;
             tunnel.shared_wireguard().into_iter().for_each(|it| guard.repeat_handshakes(it));
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use ipnet::Ipv4Net;
-use meros_networks::{View, net_of};
+use meros_networks::{Change, View, net_of};
 use meros_proto::networks::Peer;
 
 use super::layout::{Layout, gateway_of};
@@ -95,5 +95,66 @@ impl Paths {
         paths.extend(subnets.iter().map(|to| Path::Route { table: MEMBERS_TABLE, to: *to }));
         let target = Target { endpoint, gateway, subnets };
         Some(paths.into_iter().map(|path| (path, target.clone())).collect())
+    }
+}
+
+/// The new peers that take over no address of a changed peer, and then the other changed peers.
+pub(super) fn split_changed_peers<'a>(
+    peers: &BTreeMap<String, Peer>,
+    changes: &'a [Change],
+) -> (Vec<&'a str>, Vec<&'a str>) {
+    let (mut new, mut others, mut used_before) = (Vec::new(), Vec::new(), Vec::new());
+    for change in changes {
+        match change {
+            Change::Peer { host, before: None } => new.push(host.as_str()),
+            Change::Peer { host, before: Some(peer) } => {
+                others.push(host.as_str());
+                used_before.extend(addresses_of(peer));
+            }
+            _ => {}
+        }
+    }
+    let was_used =
+        |net: Ipv4Net| used_before.iter().any(|it| it.contains(&net) || net.contains(it));
+    let takes_over =
+        |host: &mut &str| peers.get(*host).is_some_and(|it| addresses_of(it).any(was_used));
+    others.extend(new.extract_if(.., takes_over));
+    (new, others)
+}
+
+fn addresses_of(peer: &Peer) -> impl Iterator<Item = Ipv4Net> {
+    let own = peer.tunnel.as_ref().map(|it| Ipv4Addr::from(it.address).into());
+    peer.subnets.iter().filter_map(net_of).chain(own)
+}
+
+#[cfg(test)]
+mod tests {
+    use meros_networks::prefix_of;
+    use meros_proto::networks::Tunnel;
+
+    use super::*;
+
+    fn peer(address: u32, subnet: &str) -> Peer {
+        Peer {
+            tunnel: Some(Tunnel { address, ..Tunnel::default() }),
+            subnets: vec![prefix_of(subnet.parse().unwrap())],
+            ..Peer::default()
+        }
+    }
+
+    #[test]
+    fn a_new_peer_comes_first_unless_it_takes_over_an_address() {
+        let peers = BTreeMap::from([
+            ("same address".to_owned(), peer(1, "10.0.2.0/24")),
+            ("same subnet".to_owned(), peer(2, "10.0.1.0/25")),
+            ("unrelated".to_owned(), peer(3, "10.0.3.0/24")),
+        ]);
+        let added = peers.keys().map(|host| Change::Peer { host: host.clone(), before: None });
+        let gone = Change::Peer { host: "gone".to_owned(), before: Some(peer(1, "10.0.1.0/24")) };
+        let changes = Vec::from_iter(added.chain([gone]));
+
+        let (first, others) = split_changed_peers(&peers, &changes);
+        assert_eq!(first, ["unrelated"]);
+        assert_eq!(others, ["gone", "same address", "same subnet"]);
     }
 }
