@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
+use meros_agent_base::sandbox::paths;
 use meros_proto::containers::{ContainerExit, ExitStatus};
 use meros_proto::ids::ContainerId;
 use meros_proto::v1::agent::call::LaunchContainer;
@@ -25,7 +26,6 @@ use tracing::warn;
 use crate::containerizer::live::LiveContainer;
 use crate::containerizer::{Containerizer, Found, LaunchSpec};
 use crate::fetcher::Fetches;
-use crate::sandbox::paths;
 
 const DIRECTORY: &str = "api-containers-v1";
 const CONTAINERS_MAX: usize = 10_000;

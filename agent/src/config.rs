@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use meros_agent_base::flag_value::{bad, span, value_or_file};
 use meros_proto::attributes::Attributes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::required::Required;
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::additions::AllAdditions;
 use crate::executor::settings::LaunchSettings;
-use crate::flag_value::{bad, span, value_or_file};
 use crate::flags::Flags;
 use crate::image_volumes::ImageVolumes;
 use crate::limits::Limits;
@@ -29,14 +29,14 @@ pub use meros_agent_services::Resolver;
 pub use crate::executor::settings::Overhead;
 pub use crate::executor::socket::Settings as SocketSettings;
 pub use crate::fetcher::settings::Settings as FetcherSettings;
-pub use crate::flag_value::ConfigError;
 pub use crate::flags::Recover;
 pub use crate::oversubscription::settings::{
     Settings as OversubscriptionSettings, Source as OversubscriptionSource,
 };
 pub use crate::reconfigure::ReconfigurationPolicy;
-pub use crate::sandbox::gc::Settings as GcSettings;
-pub use crate::sandbox::quota::Settings as QuotaSettings;
+pub use meros_agent_base::flag_value::ConfigError;
+pub use meros_agent_base::sandbox::gc::Settings as GcSettings;
+pub use meros_agent_base::sandbox::quota::Settings as QuotaSettings;
 
 /// What the agent is run with.
 #[derive(Debug, Clone)]
@@ -126,7 +126,7 @@ pub struct Config {
     /// Ports that are never published; `None`: all that the agent offers.
     pub unpublished_ports: Option<Ranges>,
     /// Rotation of tasks' output.
-    pub task_logs: crate::sandbox::logs::Flags,
+    pub task_logs: meros_agent_base::sandbox::logs::Flags,
     /// What is lent a second time.
     pub oversubscription: OversubscriptionSettings,
     /// Whether tasks are put into cgroups where possible.

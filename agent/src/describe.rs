@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use meros_agent_base::host::{self, Host};
 use meros_runtime::clock::Clock;
 use meros_runtime::host_name::reachable_address;
 use meros_runtime::logging;
@@ -9,7 +10,6 @@ use meros_runtime::work_dir::WorkDir;
 
 use crate::config::Config;
 use crate::error::RunError;
-use crate::host::{self, Host};
 use crate::resources;
 
 /// Describes the host of an agent that listens at `bound`. What isn't configured is measured.

@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use meros_agent_base::host::Host;
+use meros_agent_base::sandbox::volumes;
 use meros_agent_core::Input;
 use meros_agent_core::effect::{Effect, LaunchExecutor, Level};
 use meros_agent_core::executors::Kind;
@@ -22,12 +24,10 @@ use crate::executor::settings::LaunchSettings;
 use crate::executor::streams::Streams;
 use crate::executor::{command, launch};
 use crate::health::CheckerHandle;
-use crate::host::Host;
 use crate::image_volumes::ImageVolumes;
 use crate::link::{LinkHandle, Order};
 use crate::networks::Networks;
 use crate::prepare::{Job, Preparations};
-use crate::sandbox::volumes;
 
 /// What effects are carried out with.
 pub(crate) struct Performer {

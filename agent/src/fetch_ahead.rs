@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use meros_agent_base::work_dir;
 use meros_namespaces::of_confined_fetch;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
@@ -27,7 +28,6 @@ use crate::fetcher::{Fetches, Stage};
 use crate::link::{LinkHandle, Order};
 use crate::prepare::secrets::SecretClient;
 use crate::runtimes::Runtimes;
-use crate::work_dir;
 
 /// The requests that are worked on at once. Further ones are answered as unavailable.
 const REQUESTS_MAX: usize = 64;

@@ -173,11 +173,11 @@ pub struct Flags {
 
     /// Old sandboxes.
     #[command(flatten)]
-    pub gc: crate::sandbox::gc::Flags,
+    pub gc: meros_agent_base::sandbox::gc::Flags,
 
     /// Disk quotas.
     #[command(flatten)]
-    pub quota: crate::sandbox::quota::Flags,
+    pub quota: meros_agent_base::sandbox::quota::Flags,
 
     /// Oversubscription.
     #[command(flatten)]
@@ -197,7 +197,7 @@ pub struct Flags {
 
     /// Rotation of tasks' output.
     #[command(flatten)]
-    pub task_logs: crate::sandbox::logs::Flags,
+    pub task_logs: meros_agent_base::sandbox::logs::Flags,
 
     /// Hollow agents.
     #[command(flatten)]

@@ -15,6 +15,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
+use meros_agent_base::sandbox::look::aside;
+use meros_agent_base::sandbox::paths;
+use meros_agent_base::work_dir;
 use meros_agent_core::effect::Launch;
 use meros_images::{Digest, VolumeFolder, tree};
 use meros_proto::containers::RuntimeKind;
@@ -28,9 +31,6 @@ use tracing::{debug, warn};
 
 use crate::containerizer::LaunchSpec;
 use crate::runtimes::Runtimes;
-use crate::sandbox::look::aside;
-use crate::sandbox::paths;
-use crate::work_dir;
 
 /// How long a folder waits for its next container.
 const KEPT_FOR: Duration = Duration::from_secs(3600);

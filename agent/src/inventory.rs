@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fs, io};
 
+use meros_agent_base::work_dir;
 use meros_agent_core::Record;
 use meros_proto::task_state::is_terminal;
 
 use crate::log::AgentLog;
-use crate::work_dir;
 
 /// What would be lost with an agent's work directory.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,6 @@
 //! many agents at once that only pretend to start anything.
 
 pub mod config;
-mod flag_value;
 pub mod flags;
 
 pub mod error;
@@ -17,19 +16,12 @@ mod additions;
 mod background;
 mod describe;
 mod effects;
-mod executor_id;
-mod host;
 pub mod host_probes;
 mod inventory;
-mod kernel_text;
 mod link;
 mod log;
-mod mailbox;
 mod names;
-mod random;
 mod reconfigure;
-mod registration;
-mod work_dir;
 
 mod api_containers;
 pub mod containerizer;
@@ -38,10 +30,8 @@ mod image_volumes;
 pub mod launcher;
 mod limits;
 mod runtimes;
-pub mod sandbox;
 mod task_commands;
 mod transfer;
-mod tree_walk;
 mod usage;
 mod volumes;
 
@@ -63,14 +53,16 @@ mod api;
 #[cfg(test)]
 #[path = "../tests/agent/small_disk.rs"]
 mod small_disk;
+#[cfg(test)]
+mod test_host;
 
 pub use api::has_endpoint;
 pub use config::Config;
 pub use error::RunError;
 pub use flags::Flags;
-pub use host::Host;
 pub use inventory::Inventory;
 pub use link::{Backoff, Masters, translate};
+pub use meros_agent_base::host::Host;
 pub use meros_images::tree::remove as remove_tree;
 pub use meros_runtime::server::Bound;
 pub use run::run;

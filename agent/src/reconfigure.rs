@@ -11,6 +11,7 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 
+use meros_agent_base::host::Host;
 use meros_agent_core::Record;
 use meros_proto::attributes::{Attribute, Attributes};
 use meros_proto::resources::{Name, Resources, Scalar};
@@ -21,7 +22,6 @@ use meros_runtime::whole_file;
 use tracing::warn;
 
 use crate::error::RunError;
-use crate::host::Host;
 use crate::log::AgentLog;
 
 /// What may have changed since the agent was admitted.
@@ -220,10 +220,8 @@ mod tests {
         let described = |resources, attributes| {
             let resources =
                 Resources::parse(resources, &meros_proto::resources::Role::star()).unwrap();
-            Description::of(
-                &Host { resources, attributes, ..crate::host::tests::host() }.info(None),
-            )
-            .unwrap()
+            Description::of(&Host { resources, attributes, ..crate::test_host::host() }.info(None))
+                .unwrap()
         };
         let old = [
             ("os", AttributeValue::Text("Debian 12".into())),

@@ -1,6 +1,7 @@
 //! LAUNCH_, WAIT_, KILL_ and REMOVE_CONTAINER, their older `_NESTED_` forms, and PRUNE_IMAGES.
 
 use http::StatusCode;
+use meros_agent_base::sandbox::paths;
 use meros_launcher::LAUNCHER_GROUP;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::ids::ContainerId;
@@ -19,7 +20,6 @@ use super::target::ContainerAccess;
 use super::{Answer, Api, Request};
 use crate::api_containers::{Record, exited, termination};
 use crate::containerizer::{LaunchSpec, Nesting};
-use crate::sandbox::paths;
 
 /// With an ending, an id still makes a file name.
 const ID_BYTES_MAX: usize = 242;

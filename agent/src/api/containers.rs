@@ -8,6 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use meros_agent_base::executor_id::executor_of;
+use meros_agent_base::host::Host;
+use meros_agent_base::sandbox::paths;
+use meros_agent_base::sandbox::role::role_of;
+use meros_agent_base::sandbox::sizes::Sizes;
 use meros_agent_core::executors::ExecutorKey;
 use meros_agent_core::task::TaskSpec;
 use meros_agent_core::view::{TaskView, View};
@@ -26,13 +31,8 @@ use super::model::executor_name;
 use super::viewer::user_of_task;
 use super::{Api, Request};
 use crate::containerizer::{Cgroups, measure_network};
-use crate::executor_id::executor_of;
-use crate::host::Host;
 use crate::link::translate::{place_of, status as full_status};
 use crate::runtimes::Runtimes;
-use crate::sandbox::paths;
-use crate::sandbox::role::role_of;
-use crate::sandbox::sizes::Sizes;
 
 /// How long a runtime may take to report what a container uses.
 const USAGE_PATIENCE: Duration = Duration::from_secs(2);

@@ -9,6 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
+use meros_agent_base::executor_id::executor_of;
+use meros_agent_base::sandbox::place::Place;
+use meros_agent_base::sandbox::{paths, role};
+use meros_agent_base::work_dir::SANDBOXES;
 use meros_agent_core::view::View;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::ids::FrameworkId;
@@ -21,10 +25,6 @@ use tokio::sync::mpsc;
 use super::answer::{Answer, lacks};
 use super::viewer::{user_of_executor, user_of_task};
 use super::{Api, Request};
-use crate::executor_id::executor_of;
-use crate::sandbox::place::Place;
-use crate::sandbox::{paths, role};
-use crate::work_dir::SANDBOXES;
 
 /// What the agent's log is called.
 const LOG: &str = "/slave/log";

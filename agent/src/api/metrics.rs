@@ -4,6 +4,7 @@ mod catalog;
 
 use std::collections::BTreeMap;
 
+use meros_agent_base::host::Host;
 use meros_agent_core::input::Room;
 use meros_agent_core::view::View;
 use meros_proto::resources::Resources;
@@ -14,7 +15,6 @@ use meros_runtime::runner::RunnerMetrics;
 
 use super::Api;
 use crate::fetcher::Fetches;
-use crate::host::Host;
 
 impl Api {
     /// Names and values.
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn whatever_may_be_told_is_explained() {
-        let host = crate::host::tests::host();
+        let host = crate::test_host::host();
         for key in snapshot(&host, &View::default(), Some(&RunnerMetrics::default())).keys() {
             assert!(metrics::describe(catalog::METRICS, key).is_some(), "{key}");
         }

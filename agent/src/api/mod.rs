@@ -37,6 +37,10 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use meros_access::Guard;
 use meros_access::audit::{self, Kind};
+use meros_agent_base::host::Host;
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::sandbox::gc::GcMetrics;
+use meros_agent_base::sandbox::sizes::Sizes;
 use meros_agent_core::Input;
 use meros_agent_core::input::Reply;
 use meros_agent_core::view::View;
@@ -51,19 +55,14 @@ use tokio_util::sync::CancellationToken;
 use crate::containerizer::Cgroups;
 use crate::executor::streams::Streams;
 use crate::fetcher::Fetches;
-use crate::host::Host;
-use crate::mailbox::Mailbox;
 use crate::runtimes::Runtimes;
-use crate::sandbox::gc::GcMetrics;
-use crate::sandbox::sizes::Sizes;
 use crate::volumes::Volumes;
+use tokenless::Tokenless;
+use viewer::Viewer;
 
 pub(crate) use answer::Answer;
 pub(crate) use serve::{Answers, ForExecutors, serve};
 pub(crate) use target::ContainerAccess;
-
-use tokenless::Tokenless;
-use viewer::Viewer;
 
 /// What requests are answered from.
 pub(crate) struct Api {

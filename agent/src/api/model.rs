@@ -6,6 +6,7 @@ pub(super) use executors::executor_name;
 
 use std::time::Duration;
 
+use meros_agent_base::host::Host;
 use meros_agent_core::drain::Draining;
 use meros_agent_core::task::FrameworkSpec;
 use meros_agent_core::view::{TaskView, View};
@@ -19,7 +20,6 @@ use meros_proto::wire::{self, Encoding};
 use serde_json::{Map, Value, json};
 
 use super::viewer::Viewer;
-use crate::host::Host;
 use crate::link::translate::{place_of, status};
 
 /// The whole of `/state`, without what the viewer may not see.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use meros_agent_base::executor_id::executor_of;
+use meros_agent_base::host::Host;
 use meros_agent_core::executors::ExecutorSpec;
 use meros_agent_core::operations::{OperationEnd, OperationKey};
 use meros_agent_core::task::FrameworkSpec;
@@ -19,8 +21,6 @@ use meros_proto::wire::{self, Encoding};
 
 use super::model::{drain_config, executor_name};
 use super::viewer::Viewer;
-use crate::executor_id::executor_of;
-use crate::host::Host;
 use crate::link::translate::{place_of, status};
 
 /// The caller and the state that it reads.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_agent_base::sandbox::role::role_of;
 use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_agent_core::view::View;
 use meros_namespaces::may_be_confined;
@@ -19,7 +20,6 @@ use crate::api_containers::{ApiContainers, Record};
 use crate::containerizer::{Containerizer, LaunchSpec, Nesting};
 use crate::executor::settings::{LaunchSettings, Overhead};
 use crate::executor::{command, environment, launch, limits};
-use crate::sandbox::role::role_of;
 
 /// What a simulated agent lacks.
 pub(crate) struct ContainerAccess {

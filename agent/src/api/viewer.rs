@@ -3,14 +3,13 @@
 //! What runs as another user than its framework is judged by that user, as in Mesos.
 
 use meros_access::Guard;
+use meros_agent_base::sandbox::role::role_of;
 use meros_agent_core::executors::ExecutorSpec;
 use meros_agent_core::task::{FrameworkSpec, TaskSpec};
 use meros_plugin_api::authz::{Action, Object, hide_roles};
 use meros_proto::caller::Caller;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
-
-use crate::sandbox::role::role_of;
 
 /// Decides what is shown to one caller.
 pub(super) struct Viewer<'a> {

@@ -4,13 +4,12 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use ipnet::Ipv4Net;
+use meros_agent_base::flag_value::size;
 use meros_images::{ImageName, InsecureRegistries, Keychain, Mirror, Proxies, Source};
 use meros_proto::{json, v1};
 use meros_runtime::text_file;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-
-use crate::flag_value::size;
 
 /// How the built-in runtime pulls images and isolates containers.
 #[derive(Debug, Clone, Default, clap::Args)]

@@ -4,6 +4,9 @@ use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
+use meros_agent_base::sandbox::access::{TaskAccess, Way};
+use meros_agent_base::sandbox::paths;
+use meros_agent_base::sandbox::volumes::{self, VolumeLink};
 use meros_images::Seed;
 use meros_launcher::wire::Credentials;
 use rustix::fs::{Mode, OFlags};
@@ -13,9 +16,6 @@ use super::process_user::{ROOT, Users, describe};
 use super::request::shared_directories;
 use super::spec::{LaunchSpec, Nesting};
 use super::user::UserError;
-use crate::sandbox::access::{TaskAccess, Way};
-use crate::sandbox::paths;
-use crate::sandbox::volumes::{self, VolumeLink};
 
 /// An id that distributions give to no user.
 const UNUSED_ID: u32 = 65_533;

@@ -7,11 +7,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
+use meros_agent_base::host;
 use meros_launcher::tree;
 use meros_proto::ids::ContainerId;
 use meros_runtime::private;
-
-use crate::host;
 
 const FOLDER: &str = "processes-v1";
 

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use meros_agent_base::sandbox::paths;
 use meros_images::{Image, tree};
 use meros_launcher::setup::{Setup, SetupStep};
 use meros_launcher::wire::Hello;
@@ -33,7 +34,6 @@ use super::spec::{LaunchSpec, Nesting};
 use super::state::State;
 use super::{command, entrypoint, layout, program};
 use crate::networks::Wish;
-use crate::sandbox::paths;
 
 /// So many isolated containers are prepared at a time.
 const PARALLEL: usize = 4;

@@ -6,6 +6,9 @@
 use std::fs;
 use std::sync::Arc;
 
+use meros_agent_base::host::Host;
+use meros_agent_base::sandbox::paths;
+use meros_agent_base::work_dir::RUNTIMES;
 use meros_agent_core::Agent;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::RuntimeFactory;
@@ -14,9 +17,6 @@ use meros_runtime::whole_file;
 use tracing::warn;
 
 use crate::containerizer::Found;
-use crate::host::Host;
-use crate::sandbox::paths;
-use crate::work_dir::RUNTIMES;
 
 pub(crate) struct Standby(Vec<(Arc<dyn RuntimeFactory>, Vec<ContainerId>)>);
 

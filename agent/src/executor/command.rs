@@ -3,6 +3,9 @@
 //! In Mesos a process, the command executor, ran the command; here the launcher does, and the
 //! variables that the executor would have handed down are set directly.
 
+use meros_agent_base::executor_id::executor_of;
+use meros_agent_base::host::Host;
+use meros_agent_base::sandbox::{paths, volumes};
 use meros_agent_core::effect::Launch;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::v1;
@@ -12,10 +15,7 @@ use super::environment::{self, LaunchContext};
 use super::limits;
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::executor::settings::{LaunchSettings, Overhead};
-use crate::executor_id::executor_of;
-use crate::host::Host;
 use crate::networks::Applicant;
-use crate::sandbox::{paths, volumes};
 use crate::{image_volumes, names};
 
 /// What the containerizer needs to know to start a task: a command by itself, or one in the container of

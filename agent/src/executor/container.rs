@@ -1,5 +1,7 @@
 //! What a runtime other than the built-in one is given to start a task.
 
+use meros_agent_base::host::Host;
+use meros_agent_base::sandbox::volumes::VolumeLink;
 use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_plugin_api::container_runtime::{ContainerLaunch, PersistentVolume, VolumeKind};
 use meros_proto::ids::TaskId;
@@ -11,9 +13,7 @@ use super::{command, environment, launch};
 use crate::additions::{AddedFile, Mount};
 use crate::containerizer::lay_out;
 use crate::executor::settings::LaunchSettings;
-use crate::host::Host;
 use crate::names;
-use crate::sandbox::volumes::VolumeLink;
 
 /// Makes a task's sandbox, and describes its container. Blocks on the disk and on the name service.
 ///

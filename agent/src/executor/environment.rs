@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use meros_agent_base::host::Host;
 use meros_agent_core::effect::Launch;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId};
 use meros_proto::resources::Resources;
@@ -10,7 +11,6 @@ use meros_proto::{spans, v1};
 
 use crate::containerizer::LaunchSpec;
 use crate::executor::settings::LaunchSettings;
-use crate::host::Host;
 
 /// Where commands are looked for when nothing else is said, as Mesos's agents have it.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use meros_agent_base::host::Host;
 use meros_agent_core::executors::talk::ToExecutor;
 use meros_agent_core::task::TaskSpec;
 use meros_proto::v1;
 use meros_proto::v1::executor::Event;
 use meros_proto::v1::executor::event::{self, Type};
 use meros_proto::wire::{self, DecodeError, Encoding, Wire};
-
-use crate::host::Host;
 
 /// The event's message. The error is a message of our own that can't be read again.
 pub(super) fn event(host: &Host, event: ToExecutor) -> Result<Event, DecodeError> {

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use meros_agent_base::host::Host;
+use meros_agent_base::sandbox::access::{TaskAccess, Way};
+use meros_agent_base::sandbox::{paths, volumes};
 use meros_agent_core::effect::{LaunchExecutor, UpdateExecutor};
 use meros_agent_core::executors::Kind;
 use meros_agent_core::task::TaskSpec;
@@ -18,11 +21,8 @@ use super::environment::{self, LaunchContext};
 use super::limits;
 use crate::containerizer::{LaunchSpec, Nesting, Privileges};
 use crate::executor::settings::LaunchSettings;
-use crate::host::Host;
 use crate::names;
 use crate::networks::Applicant;
-use crate::sandbox::access::{TaskAccess, Way};
-use crate::sandbox::{paths, volumes};
 
 /// The longest wait between two attempts of an executor to reach its agent again.
 const SUBSCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);

@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_agent_base::host::Host;
+use meros_agent_base::mailbox::Mailbox;
 use meros_agent_core::Input;
 use meros_agent_core::executors::talk::ToExecutor;
 use meros_proto::recordio;
@@ -22,8 +24,6 @@ use tokio::time::{Instant, interval_at};
 use tracing::warn;
 
 use super::events;
-use crate::host::Host;
-use crate::mailbox::Mailbox;
 
 /// Events that may wait for an executor.
 const QUEUE: usize = 1 << 14;
@@ -144,7 +144,7 @@ async fn carry(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::tests::host;
+    use crate::test_host::host;
 
     #[tokio::test(start_paused = true)]
     async fn an_executor_hears_a_heartbeat_every_half_hour() {

@@ -130,7 +130,7 @@ impl Tools {
 /// An empty sandbox, whatever an earlier life of the agent has fetched into it; and whose it is.
 async fn make_sandbox(spec: LaunchSpec) -> Result<Rights, String> {
     let made = tokio::task::spawn_blocking(move || {
-        crate::sandbox::paths::remove(&spec.sandbox, &spec.container)
+        meros_agent_base::sandbox::paths::remove(&spec.sandbox, &spec.container)
             .map_err(|error| format!("empty the sandbox {}: {error}", spec.sandbox.display()))?;
         lay_out(&spec)
     });

@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use meros_agent_base::flag_value::{ConfigError, size, span};
 use meros_proto::{sizes, spans};
-
-use crate::flag_value::{ConfigError, size, span};
 
 /// What the agent does with the URIs of commands. Names are Mesos's.
 #[derive(Debug, Clone, clap::Args)]

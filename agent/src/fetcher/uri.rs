@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
+use meros_agent_base::sandbox::paths::within;
 use meros_proto::v1::command_info::Uri;
 use meros_runtime::http::percent_decoded;
 use percent_encoding::percent_decode_str;
 
 use super::archive::Archive;
-use crate::sandbox::paths::within;
 
 /// One thing to fetch.
 #[derive(Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_base::host::Host;
 use meros_agent_core::Input;
 use meros_agent_core::checks::{Answer, How, Probe, ProbeId};
 use meros_agent_core::exit::Exit;
@@ -20,7 +21,6 @@ use super::command;
 use super::port::Port;
 use crate::containerizer::{ContainerEvent, Containerizer, Found, WaitStatus};
 use crate::executor::settings::LaunchSettings;
-use crate::host::Host;
 use crate::runtimes::Runtimes;
 use crate::task_commands::exec;
 use crate::task_commands::output::{self, Sink};

@@ -3,6 +3,7 @@
 //! It runs in a container nested in the task's, whose limits it shares and with which it ends. What it
 //! writes goes to a [`Sink`]: `stdout` and `stderr` in the sandbox are the task's.
 
+use meros_agent_base::host::Host;
 use meros_agent_core::checks::{How, Probe, Purpose};
 use meros_plugin_api::container_runtime::ExecCommand;
 use meros_proto::containers::RuntimeKind;
@@ -13,7 +14,6 @@ use meros_proto::wire::{self, Encoding};
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::executor::command::launch_spec;
 use crate::executor::settings::LaunchSettings;
-use crate::host::Host;
 use crate::task_commands::output::Sink;
 
 /// What the name of each of these containers begins with, and of no other.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_agent_base::executor_id::executor_of;
 use meros_agent_core::executors::ExecutorKey;
 use meros_agent_core::view::{TaskView, View};
 use meros_namespaces::Burst;
@@ -16,7 +17,6 @@ use meros_usage_link::Policy;
 
 use super::host;
 use super::state::MIB;
-use crate::executor_id::executor_of;
 
 /// A task's limit is this far above its request without its asking, for its executor.
 const ALLOWANCE_MIB: f64 = 32.0;

@@ -10,6 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::sandbox::look::{aside, view};
+use meros_agent_base::sandbox::walk::Walk;
+use meros_agent_base::sandbox::{paths, quota, sizes};
 use meros_agent_core::Input;
 use meros_agent_core::limits::disk::{
     Cause, Count, Disk, Judge, Kind, Quota, Size, Space, Verdict,
@@ -26,10 +30,6 @@ use super::consumers::{self, Consumer};
 use super::host;
 use super::places::{DaemonPaths, Place, Places, requested_disk, task_limit};
 use super::state::{Counted, Limits, MIB, bytes, mib};
-use crate::mailbox::Mailbox;
-use crate::sandbox::look::{aside, view};
-use crate::sandbox::walk::Walk;
-use crate::sandbox::{paths, quota, sizes};
 
 /// The entries of one tree that are read in one count.
 const STEP_ENTRIES: usize = 50_000;

@@ -6,11 +6,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use meros_agent_base::kernel_text::number;
 use meros_agent_core::limits::disk::{Disk, Size};
 use meros_agent_core::limits::processes::Supply;
 use meros_proto::ids::ContainerId;
-
-use crate::kernel_text::number;
 
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// The length of the id by which Docker names a container's cgroup.

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::sandbox::look::view;
 use meros_agent_core::limits::processes::{self, Holder, Supply};
 use meros_agent_core::limits::{Eviction, Exhausted};
 use meros_namespaces::memory_victims;
@@ -13,8 +15,6 @@ use tokio::time::{Instant, sleep};
 use super::consumers::{self, Consumer};
 use super::host;
 use super::state::{Limits, MIB, mib};
-use crate::mailbox::Mailbox;
-use crate::sandbox::look::view;
 
 /// Memory is short when less than a twentieth is free, within these bounds.
 const RESERVE_MIN: u64 = 100 << 20;

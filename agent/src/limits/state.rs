@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::work_dir;
 use meros_agent_core::Input;
 use meros_agent_core::limits::Eviction;
 use meros_proto::ids::ContainerId;
@@ -15,8 +17,6 @@ use tracing::{info, warn};
 
 use super::admission::Gates;
 use super::consumers::Consumer;
-use crate::mailbox::Mailbox;
-use crate::work_dir;
 
 /// Between two looks at the host while limits are enforced. A look reads a few small files of the kernel.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);

@@ -3,10 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
+use meros_agent_base::registration::Registration;
 use tokio::sync::watch;
 use tracing::warn;
-
-use crate::registration::Registration;
 
 /// The masters that an agent can go to, and whose turn it is.
 #[derive(Debug, Default)]

@@ -17,6 +17,9 @@ pub mod translate;
 
 use std::sync::Arc;
 
+use meros_agent_base::host::Host;
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::registration::Registration;
 use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
 use meros_proto::link;
@@ -28,10 +31,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::fetch_ahead::FetchAhead;
-use crate::host::Host;
-use crate::mailbox::Mailbox;
 use crate::prepare::secrets::SecretClient;
-use crate::registration::Registration;
 use session::{Ended, NotOpened, Session};
 
 pub use backoff::Backoff;

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_base::host::Host;
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::registration::Registration;
 use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
 use meros_agent_core::input::FromMaster;
@@ -19,10 +22,7 @@ use tonic::Streaming;
 
 use super::{Dialling, Masters, Order, translate};
 use crate::fetch_ahead::FetchAhead;
-use crate::host::Host;
-use crate::mailbox::Mailbox;
 use crate::prepare::secrets::SecretClient;
-use crate::registration::Registration;
 
 /// A master that takes longer is tried again later; looking its name up counts.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_agent_base::host::Host;
 use meros_agent_core::effect::{Registration, StatusUpdate, ToMaster};
 use meros_agent_core::executors::{ExecutorKey, TasksForExecutor};
 use meros_agent_core::exit::Exit;
@@ -17,8 +18,6 @@ use meros_proto::link::{self, from_agent, from_master};
 use meros_proto::v1;
 use meros_proto::versions::{self, MESOS_VERSION};
 use meros_proto::wire::{self, Encoding};
-
-use crate::host::Host;
 
 /// A master that says nothing of pings is given as long as Mesos's: 5 times 15 s.
 const SILENCE: Duration = Duration::from_secs(75);

@@ -3,12 +3,11 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use meros_agent_base::sandbox::role::role_of;
 use meros_proto::networks::{Member, PortMapping};
 use meros_proto::resources::Resources;
 use meros_proto::v1;
 use meros_services::{labels, names};
-
-use crate::sandbox::role::role_of;
 
 /// Of one member. Those of a pod's tasks add up.
 const NAMES_MAX: usize = 64;

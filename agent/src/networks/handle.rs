@@ -9,6 +9,7 @@ use std::time::Duration;
 use std::{fmt, fs, io};
 
 use ipnet::Ipv4Net;
+use meros_agent_base::registration::{Leader, follow};
 use meros_agent_core::Input;
 use meros_agent_network::{ClusterNetwork, Config, Links};
 use meros_agent_services::{MemberNames, PrivatePorts};
@@ -29,7 +30,6 @@ use super::ledger::Ledger;
 use super::shared::SharedNetworks;
 use super::stream::{Joining, NO_LEADER};
 use crate::containerizer::Privileges;
-use crate::registration::{Leader, follow};
 
 /// Longer than an election, and the agents' return to the new leader.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);

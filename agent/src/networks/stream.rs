@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_base::registration::{LeaderStream, Registration};
 use meros_proto::networks::networks_client::NetworksClient;
 use meros_proto::networks::{Report, Update};
 use meros_runtime::backoff::Backoff;
@@ -13,8 +14,6 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Status};
-
-use crate::registration::{LeaderStream, Registration};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The leader sends something every 10 s. That another one leads, the agent's link finds out sooner.

@@ -4,11 +4,11 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use meros_agent_base::flag_value::{ConfigError, bad, span};
 use meros_proto::resources::{Resource, Resources, Role};
 use meros_proto::spans;
 
 use super::load::Thresholds;
-use crate::flag_value::{ConfigError, bad, span};
 
 /// The names that Mesos's own modules have on its command line, beside ours.
 const ESTIMATORS: [&str; 2] = ["fixed", "org_apache_mesos_FixedResourceEstimator"];

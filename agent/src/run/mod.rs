@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use meros_access::{Audience, Guard, Member, Tokens};
+use meros_agent_base::registration::Leader;
+use meros_agent_base::{random, work_dir};
 use meros_agent_core::Input;
 use meros_agent_services::AgentContext;
 use meros_plugin_api::Plugins;
@@ -51,10 +53,9 @@ use crate::log::AgentLog;
 use crate::networks::Networks;
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
 use crate::prepare::{Hook, Preparer, TaskPlugins};
-use crate::registration::Leader;
 use crate::usage::{self, Meter, Source};
 use crate::volumes::{Drivers, Volumes};
-use crate::{background, describe, oversubscription, random, reconfigure, simulate, work_dir};
+use crate::{background, describe, oversubscription, reconfigure, simulate};
 
 /// Runs an agent, or a herd of hollow ones, until `shutdown` is cancelled, or it was asked to leave
 /// and all its tasks have ended.
@@ -108,9 +109,11 @@ async fn run_role(
     let Some(membership) = shutdown.run_until_cancelled(joining).await else { return Ok(()) };
     let membership = membership?;
     if config.tls != TlsMode::Off && membership.identity().is_none() && !cleans_up {
-        return Err(
-            crate::flag_value::bad("tls", "the agent has no certificate: it needs --join").into()
-        );
+        return Err(meros_agent_base::flag_value::bad(
+            "tls",
+            "the agent has no certificate: it needs --join",
+        )
+        .into());
     }
 
     let mut tokenless = Tokenless::default();

@@ -3,15 +3,15 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use meros_agent_base::host::Host;
+use meros_agent_base::work_dir::{GATE, NETWORK};
 use meros_agent_services::{FallbackSettings, MemberNames};
 
 use super::publish_address;
 use crate::config::{Config, OnShutdown, Recover};
 use crate::daemon_networks::DaemonNetworks;
 use crate::error::RunError;
-use crate::host::Host;
 use crate::networks::{JOURNAL, Opened, SharedNetworks};
-use crate::work_dir::{GATE, NETWORK};
 
 /// What the agent has to run, and the way to it. One that uses another agent's part has only the way.
 pub(super) fn open(

@@ -2,6 +2,9 @@
 
 use std::collections::HashSet;
 
+use meros_agent_base::host::Host;
+use meros_agent_base::random;
+use meros_agent_base::sandbox::volumes;
 use meros_agent_core::input::Found;
 use meros_agent_core::record::Record;
 use meros_agent_core::{Agent, Input};
@@ -17,9 +20,7 @@ use crate::config::{Config, Recover};
 use crate::containerizer::{self, Containerizer, Privileges};
 use crate::dispatch::Expected;
 use crate::error::RunError;
-use crate::host::Host;
-use crate::sandbox::volumes;
-use crate::{effects, health, random};
+use crate::{effects, health};
 
 /// Also returns the types of containers that the built-in runtime takes.
 pub(super) fn core(

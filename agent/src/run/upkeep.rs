@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::sandbox::{gc, logs};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -9,8 +11,6 @@ use tokio_util::sync::CancellationToken;
 use crate::background;
 use crate::config::Config;
 use crate::limits::{DiskWatch, Limits, Places, watch_pressure};
-use crate::mailbox::Mailbox;
-use crate::sandbox::{gc, logs};
 
 #[derive(Default)]
 pub(super) struct Upkeep {

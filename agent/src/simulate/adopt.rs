@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use meros_agent_base::mailbox::Member;
 use meros_agent_core::input::Found;
 use meros_agent_core::task::{TaskKey, TaskSpec};
 use meros_agent_core::{Agent, Record};
@@ -14,7 +15,6 @@ use meros_proto::v1::TaskState;
 use meros_runtime::clock::Clock;
 
 use super::containers::Containers;
-use crate::mailbox::Member;
 use crate::simulation::terms::Terms;
 
 /// A task that was started and has not ended.

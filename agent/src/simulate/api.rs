@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_access::Guard;
+use meros_agent_base::host::Host;
+use meros_agent_base::mailbox::{Mailbox, Member};
 use meros_agent_core::Input;
 use meros_runtime::http::percent_decoded;
 use meros_runtime::inbox::Inbox;
 
 use crate::api::{Answer, Answers, Api, Request};
-use crate::host::Host;
-use crate::mailbox::{Mailbox, Member};
 
 /// The herd's HTTP side.
 pub(super) struct HerdApi {

@@ -6,13 +6,13 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::time::{Duration, Instant};
 
+use meros_agent_base::mailbox::Member;
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::ContainerEvent;
 use meros_proto::ids::ContainerId;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::mailbox::Member;
 use crate::simulation::terms::Terms;
 
 const SIGTERM: i32 = 15;

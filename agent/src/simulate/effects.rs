@@ -1,12 +1,12 @@
 //! Carries out what the herd asks for. Runs on the gate thread: it only queues.
 
+use meros_agent_base::mailbox::Member;
 use meros_agent_core::effect::{Effect, Level};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
 use super::pretend;
 use crate::link::{LinkHandle, Order};
-use crate::mailbox::Member;
 
 /// What effects are carried out with.
 pub(super) struct Performer {

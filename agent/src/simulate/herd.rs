@@ -5,11 +5,10 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use meros_agent_base::mailbox::Member;
 use meros_agent_core::{Agent, Effect, Input, Record};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::time::{Mono, Now};
-
-use crate::mailbox::Member;
 
 /// All agents of the process.
 #[derive(Debug)]

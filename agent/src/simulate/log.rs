@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use meros_agent_base::mailbox::Member;
 use meros_agent_core::{Agent, Config, Record};
 use meros_proto::task_state::is_terminal;
 use meros_runtime::durable::Durable;
@@ -14,7 +15,6 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::record::HerdRecord;
-use crate::mailbox::Member;
 
 /// What the log's header says that it is.
 const NAME: &str = "simulated agents";

@@ -3,6 +3,7 @@
 use std::future;
 use std::time::{Duration, Instant};
 
+use meros_agent_base::mailbox::Member;
 use meros_agent_core::Input;
 use meros_agent_core::checks::{Answer, How, Probe};
 use meros_agent_core::effect::{Launch, LaunchExecutor};
@@ -14,7 +15,6 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::containers::Containers;
-use crate::mailbox::Member;
 use crate::simulation::terms::Terms;
 
 /// Orders that are taken in before the clock is looked at again.

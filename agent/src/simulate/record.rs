@@ -1,9 +1,8 @@
 //! A member's record on disk: an agent's, with the member's number before it.
 
+use meros_agent_base::mailbox::Member;
 use meros_agent_core::Record;
 use meros_proto::record::{BadRecord, Record as OnDisk, RecordKind};
-
-use crate::mailbox::Member;
 
 /// One line of the herd's log.
 #[derive(Debug, Clone, PartialEq)]

@@ -3,6 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use meros_agent_base::flag_value::bad;
+use meros_agent_base::host::Host;
+use meros_agent_base::mailbox::{Mailbox, Member};
+use meros_agent_base::random;
+use meros_agent_base::work_dir::IDENTITY;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
 use meros_proto::containers::RuntimeKind;
@@ -37,14 +42,9 @@ use crate::config::{Config, OnShutdown};
 use crate::describe;
 use crate::effects::room_of;
 use crate::error::RunError;
-use crate::flag_value::bad;
-use crate::host::Host;
 use crate::link::{Dialling, Link, LinkHandle, Masters};
-use crate::mailbox::{Mailbox, Member};
-use crate::random;
 use crate::simulation::terms::Simulation;
 use crate::usage::{self, Source};
-use crate::work_dir::IDENTITY;
 
 /// The file in the work directory that all records are in.
 const LOG: &str = "simulate.log";

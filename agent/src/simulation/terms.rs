@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use meros_agent_base::flag_value::{ConfigError, bad};
 use meros_proto::labels::SIMULATE_PREFIX as PREFIX;
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{spans, v1};
 
 use super::flags::Flags;
-use crate::flag_value::{ConfigError, bad};
 
 /// A herd of hollow agents.
 #[derive(Debug, Clone, PartialEq)]
@@ -35,7 +35,7 @@ impl Simulation {
     /// What the flags ask for; `None`: a real agent.
     pub(crate) fn of(flags: &Flags) -> Result<Option<Self>, ConfigError> {
         let Some(agents) = flags.agents else { return Ok(None) };
-        let span = crate::flag_value::span;
+        let span = meros_agent_base::flag_value::span;
         let run_time = flags.run_time.as_ref();
         let terms = Terms {
             start_delay: span("simulate-start-delay", &flags.start_delay)?,

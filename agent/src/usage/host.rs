@@ -3,8 +3,9 @@
 use std::fs;
 use std::time::Instant;
 
+use meros_agent_base::kernel_text::number;
+
 use super::meter::Reading;
-use crate::kernel_text::number;
 
 /// `USER_HZ`.
 const TICKS_PER_SECOND: f64 = 100.0;

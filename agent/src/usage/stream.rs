@@ -4,6 +4,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::registration::{LeaderStream, Registration, follow};
+use meros_agent_base::sandbox::look;
 use meros_runtime::backoff::Backoff;
 use meros_usage_link::sampling_client::SamplingClient;
 use meros_usage_link::{AgentSamples, SamplingSettings};
@@ -15,9 +18,6 @@ use tracing::debug;
 
 use super::{Meter, simulated};
 use crate::limits::Limits;
-use crate::mailbox::Mailbox;
-use crate::registration::{LeaderStream, Registration, follow};
-use crate::sandbox::look;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use meros_agent_base::kernel_text::number;
 use meros_proto::v1::ResourceStatistics;
-
-use crate::kernel_text::number;
 
 /// In bytes. Without a memory cgroup, the resident memory of the container's processes. Blocks.
 pub(super) fn of(usage: &ResourceStatistics, pid: u32) -> Option<u64> {

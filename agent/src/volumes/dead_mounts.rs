@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_base::mailbox::Mailbox;
 use meros_agent_core::Input;
 use meros_runtime::sync::lock;
 use meros_volumes::Storage;
@@ -19,7 +20,6 @@ use tracing::warn;
 
 use super::folder::Name;
 use super::state::Volumes;
-use crate::mailbox::Mailbox;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// A mount that hangs may come back, so it counts as alive.

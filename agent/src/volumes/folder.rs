@@ -96,7 +96,7 @@ impl Folder {
         for part in ["volumes", "mounts", "containers"] {
             private::make_folder(&self.path.join(part))?;
         }
-        let key = crate::random::seed();
+        let key = meros_agent_base::random::seed();
         whole_file::sync_folder(&self.path)?;
         whole_file::replace(&self.path.join("key"), &key, 0o600).map(|()| key.into())
     }

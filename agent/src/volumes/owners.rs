@@ -9,12 +9,12 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
+use meros_agent_base::tree_walk::TreeWalk;
 use meros_proto::containers::RuntimeKind;
 use meros_runtime::whole_file::sync_folder;
 use rustix::fs::{AtFlags, Gid, Uid, chownat, syncfs};
 
 use super::state::Drivers;
-use crate::tree_walk::TreeWalk;
 
 const MARK: &str = "arrived-v1";
 /// The number of ids that a container has.

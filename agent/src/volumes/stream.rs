@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_base::registration::{LeaderStream, Registration};
 use meros_runtime::backoff::Backoff;
 use meros_runtime::sync::lock;
 use meros_runtime::tls::connect::MasterConnector;
@@ -16,7 +17,6 @@ use tracing::warn;
 
 use super::leader::{Session, is_refusal};
 use super::state::Volumes;
-use crate::registration::{LeaderStream, Registration};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DUTIES_BYTES_MAX: usize = 64 << 20;

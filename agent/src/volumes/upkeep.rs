@@ -5,6 +5,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::registration::{Leader, follow};
 use meros_agent_core::Input;
 use meros_runtime::client::role::RoleClient;
 use meros_runtime::sync::lock;
@@ -19,8 +21,6 @@ use super::folder::{Name, Record};
 use super::leader::name_of;
 use super::state::Volumes;
 use super::stream::DutyStream;
-use crate::mailbox::Mailbox;
-use crate::registration::{Leader, follow};
 
 /// A task that restarts within this time needs no new claim. It also spaces out repeated jobs.
 const LINGER: Duration = Duration::from_secs(2);

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use meros_agent_base::executor_id::executor_of;
+use meros_agent_base::host::Host;
+use meros_agent_base::sandbox::paths;
 use meros_agent_core::executors::{ExecutorSpec, Kind};
 use meros_agent_core::task::{FrameworkSpec, TaskKey};
 use meros_agent_core::view::{TaskView, View};
@@ -13,9 +16,6 @@ use serde_json::{Value, json};
 
 use super::{resources_object, task_object};
 use crate::api::viewer::Viewer;
-use crate::executor_id::executor_of;
-use crate::host::Host;
-use crate::sandbox::paths;
 
 /// A framework on this agent.
 pub(super) struct Of<'a> {

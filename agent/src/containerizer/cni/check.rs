@@ -5,13 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use meros_agent_base::work_dir::CNI;
 use serde_json::json;
 
 use super::catalog::{Catalog, Definition, program_of};
 use super::flags::CniFlags;
 use super::networks::failure_file;
 use super::plugin;
-use crate::work_dir::CNI;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
+use meros_agent_base::work_dir::CNI;
 use meros_agent_services::Resolver;
 use meros_proto::ids::ContainerId;
 use meros_proto::{labels, v1};
@@ -35,7 +36,6 @@ use crate::containerizer::isolators::{Privileges, create_network_namespace, fd_p
 use crate::containerizer::live::{LiveContainer, LiveContainers};
 use crate::containerizer::request::PortMapping;
 use crate::containerizer::spec::LaunchSpec;
-use crate::work_dir::CNI;
 
 /// How long an ADD waits for DELs in its networks, which may free its address or its host ports.
 const DELETIONS_PATIENCE: Duration = Duration::from_secs(5);

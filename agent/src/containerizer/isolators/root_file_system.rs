@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
+use meros_agent_base::sandbox::paths;
 use meros_images::{Image, owner, tree};
 use meros_launcher::setup::{MountSource, SetupStep};
 use rustix::mount::MountFlags;
@@ -14,7 +15,6 @@ use super::image_volumes;
 use super::isolator::{Container, Isolator, Plan, c_text, kernel_view};
 use super::privileges::Privileges;
 use crate::containerizer::overlay;
-use crate::sandbox::paths;
 
 #[derive(Debug)]
 pub(super) struct RootFileSystem;

@@ -6,6 +6,8 @@
 use std::io;
 use std::path::{Component, Path};
 
+use meros_agent_base::sandbox::directory::Directory;
+use meros_agent_base::sandbox::volumes::unlink;
 use meros_images::owner;
 use meros_launcher::setup::{Missing, MountSource, SetupStep};
 use rustix::mount::MountFlags;
@@ -15,8 +17,6 @@ use super::privileges::Privileges;
 use super::root_file_system::mount_image;
 use crate::containerizer::layout;
 use crate::containerizer::request::{Volume, VolumeSource};
-use crate::sandbox::directory::Directory;
-use crate::sandbox::volumes::unlink;
 
 #[derive(Debug)]
 pub(super) struct Volumes;

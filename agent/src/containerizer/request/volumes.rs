@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use meros_agent_base::sandbox::paths::{self, within};
+use meros_agent_base::sandbox::volumes::VolumeLink;
 use meros_proto::v1;
 use meros_proto::v1::mount_propagation::Mode as Propagation;
 use meros_proto::v1::volume::source::sandbox_path::Type as Whose;
 
 use super::types::{Volume, VolumeSource};
 use crate::containerizer::spec::{LaunchSpec, Nesting};
-use crate::sandbox::paths::{self, within};
-use crate::sandbox::volumes::VolumeLink;
 
 pub(super) fn persistent(spec: &LaunchSpec) -> Result<Vec<Volume>, String> {
     let volume = |it: &VolumeLink| {

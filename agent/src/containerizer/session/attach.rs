@@ -4,6 +4,7 @@ use std::io::{self, SeekFrom};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
+use meros_agent_base::sandbox::logs;
 use meros_launcher::pidfd;
 use meros_plugin_api::container_runtime::{Output, Session};
 use meros_proto::ids::ContainerId;
@@ -19,7 +20,6 @@ use crate::containerizer::handle::Containerizer;
 use crate::containerizer::isolators::fd_path;
 use crate::containerizer::live::LiveContainer;
 use crate::launcher::watch::register;
-use crate::sandbox::logs;
 
 /// A sandbox's output from now on.
 struct Follower {

@@ -3,9 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use meros_agent_base::tree_walk::{Entry, TreeWalk};
 use rustix::fs::{FileType, stat};
-
-use crate::tree_walk::{Entry, TreeWalk};
 
 /// Counts as restic does: the lengths of regular files, once for each name.
 pub(super) fn bytes_below(top: &Path) -> io::Result<u64> {

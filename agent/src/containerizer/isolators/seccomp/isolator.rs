@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 
+use meros_agent_base::sandbox::paths::within;
 use meros_launcher::setup::{Instruction, SetupStep};
 use meros_runtime::sync::lock;
 use meros_runtime::text_file;
@@ -10,7 +11,6 @@ use super::{built_in, filter, profile};
 use crate::containerizer::config::ContainerizerConfig;
 use crate::containerizer::isolators::isolator::{Container, Isolator, Plan};
 use crate::containerizer::process_user::Mapping;
-use crate::sandbox::paths::within;
 
 const DEFAULT: &str = "default";
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use meros_agent_base::mailbox::Mailbox;
 use meros_agent_core::Input;
 use meros_runtime::sync::lock;
 use meros_volume_link::{CsiDrivers, Volume};
@@ -16,7 +17,6 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::Csi;
-use crate::mailbox::Mailbox;
 use crate::volumes::folder::Record;
 use crate::volumes::state::Volumes;
 

@@ -38,7 +38,7 @@ pub struct Flags {
     pub container_log_max_files: u8,
 }
 
-pub(crate) async fn run(flags: Flags, interval: Duration, work_dir: PathBuf, inbox: Mailbox) {
+pub async fn run(flags: Flags, interval: Duration, work_dir: PathBuf, inbox: Mailbox) {
     let Some(bytes_max) = flags.container_log_max_size else { return };
     let mut pause = interval;
     while let Some(files) = view(&inbox).await.map(|view| files(&work_dir, &view)) {
@@ -74,7 +74,7 @@ fn files(work_dir: &Path, view: &View) -> Vec<PathBuf> {
 }
 
 /// The task may have put something else in the file's place.
-pub(crate) fn open(path: &Path) -> io::Result<File> {
+pub fn open(path: &Path) -> io::Result<File> {
     let file = File::options()
         .read(true)
         .write(true)

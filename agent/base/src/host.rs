@@ -53,24 +53,24 @@ const CAPABILITIES: [Capability; 8] = [
 
 impl Host {
     /// What older tools know an agent by: `slave(1)@ip:port`.
-    pub(crate) fn pid(&self) -> String {
+    pub fn pid(&self) -> String {
         format!("slave({})@{}", self.number, self.address)
     }
 
     /// The master's host, where it can only be one.
-    pub(crate) fn master(&self) -> Option<&str> {
+    pub fn master(&self) -> Option<&str> {
         let (_, masters) = self.flags.iter().find(|(name, _)| *name == "master")?;
         let (host, _) = masters.rsplit_once(':').filter(|_| !masters.contains(','))?;
         Some(host.trim_matches(['[', ']']))
     }
 
     /// The names of what the agent can do.
-    pub(crate) fn capabilities() -> Vec<String> {
+    pub fn capabilities() -> Vec<String> {
         CAPABILITIES.iter().map(|capability| capability.as_str_name().to_owned()).collect()
     }
 
     /// The agent in Mesos's words.
-    pub(crate) fn info(&self, id: Option<&AgentId>) -> v1::AgentInfo {
+    pub fn info(&self, id: Option<&AgentId>) -> v1::AgentInfo {
         v1::AgentInfo {
             hostname: Some(self.hostname.clone()),
             port: Some(i32::from(self.address.port())),
@@ -82,7 +82,7 @@ impl Host {
     }
 
     /// A network that is just this host's: what a container without one of its own has.
-    pub(crate) fn network(&self) -> v1::NetworkInfo {
+    pub fn network(&self) -> v1::NetworkInfo {
         let address = v1::network_info::IpAddress {
             ip_address: Some(self.address.ip().to_string()),
             ..Default::default()
@@ -92,29 +92,7 @@ impl Host {
 }
 
 /// The boot's id; without /proc each start of the agent counts as a boot.
-pub(crate) fn boot_id() -> String {
+pub fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id")
         .map_or_else(|_| uuid::Uuid::new_v4().to_string(), |text| text.trim().to_owned())
-}
-
-#[cfg(test)]
-pub(crate) mod tests {
-    use super::*;
-
-    /// A host that has nothing.
-    pub(crate) fn host() -> Host {
-        Host {
-            number: 1,
-            hostname: "host".to_owned(),
-            address: ([127, 0, 0, 1], 5051).into(),
-            resources: Resources::new(),
-            attributes: Attributes::default(),
-            domain: None,
-            work_dir: PathBuf::new(),
-            boot_id: String::new(),
-            incarnation: String::new(),
-            started: Timestamp::default(),
-            flags: Arc::new([]),
-        }
-    }
 }

@@ -22,7 +22,7 @@ use crate::sandbox::paths::directories;
 static CHANGING: Mutex<()> = Mutex::new(());
 
 /// Makes a directory and its gate, unless they exist.
-pub(crate) fn make_behind_gate(directory: &Path) -> io::Result<()> {
+pub fn make_behind_gate(directory: &Path) -> io::Result<()> {
     let gate = gate_of(directory);
     match DirBuilder::new().mode(0o700).create(gate) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -18,14 +18,14 @@ const LINKS_MAX: u32 = 40;
 
 /// An open directory.
 #[derive(Debug)]
-pub(crate) struct Directory(OwnedFd);
+pub struct Directory(OwnedFd);
 
 impl Directory {
     /// The directory at an absolute path.
     ///
     /// # Errors
     /// What the system said, or that a link leads there which the agent didn't make.
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub fn open(path: &Path) -> io::Result<Self> {
         Self::root()?.walk(path, &mut LINKS_MAX.clone(), None)
     }
 
@@ -34,12 +34,12 @@ impl Directory {
     ///
     /// # Errors
     /// See [`Directory::open`].
-    pub(crate) fn make(self, path: &Path, owner: Option<(u32, u32)>) -> io::Result<Self> {
+    pub fn make(self, path: &Path, owner: Option<(u32, u32)>) -> io::Result<Self> {
         self.walk(path, &mut LINKS_MAX.clone(), Some(owner))
     }
 
     /// The same without following any link: a confined container can make links that belong to root.
-    pub(crate) fn make_beneath(self, path: &Path, owner: Option<(u32, u32)>) -> io::Result<Self> {
+    pub fn make_beneath(self, path: &Path, owner: Option<(u32, u32)>) -> io::Result<Self> {
         self.walk(path, &mut 0, Some(owner)).map_err(|error| match Errno::from_io_error(&error) {
             Some(Errno::LOOP) => io::Error::other("a task's link is in the way"),
             _ => error,
@@ -50,7 +50,7 @@ impl Directory {
     ///
     /// # Errors
     /// What the system said, or that something else is there.
-    pub(crate) fn link(&self, name: &OsStr, target: &Path) -> io::Result<()> {
+    pub fn link(&self, name: &OsStr, target: &Path) -> io::Result<()> {
         match rustix::fs::symlinkat(target, &self.0, name) {
             Err(Errno::EXIST) if self.target_of(name).is_ok_and(|there| there == target) => Ok(()),
             done => Ok(done?),
@@ -61,7 +61,7 @@ impl Directory {
     ///
     /// # Errors
     /// What the system said.
-    pub(crate) fn unlink(&self, name: &OsStr, target: &Path) -> io::Result<()> {
+    pub fn unlink(&self, name: &OsStr, target: &Path) -> io::Result<()> {
         match self.target_of(name) {
             Ok(there) if there == target => {
                 Ok(rustix::fs::unlinkat(&self.0, name, AtFlags::empty())?)
@@ -70,7 +70,7 @@ impl Directory {
         }
     }
 
-    pub(crate) fn give(&self, owner: Option<(u32, u32)>) -> io::Result<()> {
+    pub fn give(&self, owner: Option<(u32, u32)>) -> io::Result<()> {
         let Some((uid, gid)) = owner else { return Ok(()) };
         Ok(rustix::fs::chownat(
             &self.0,
@@ -81,7 +81,7 @@ impl Directory {
         )?)
     }
 
-    pub(crate) fn remove(&self, name: &OsStr) -> io::Result<()> {
+    pub fn remove(&self, name: &OsStr) -> io::Result<()> {
         meros_images::tree::remove(&self.path().join(name))
     }
 

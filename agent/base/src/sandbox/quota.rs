@@ -54,7 +54,7 @@ impl TryFrom<Flags> for Settings {
 
 impl Settings {
     /// The flags in effect, for `/flags`.
-    pub(crate) fn in_effect(&self) -> [(&'static str, String); 2] {
+    pub fn in_effect(&self) -> [(&'static str, String); 2] {
         [
             ("container_disk_watch_interval", spans::text(self.interval)),
             ("enforce_container_disk_quota", self.enforced.to_string()),

@@ -11,11 +11,11 @@ pub mod logs;
 pub mod paths;
 pub mod place;
 pub mod quota;
-pub(crate) mod role;
-pub(crate) mod sizes;
+pub mod role;
+pub mod sizes;
 pub mod volumes;
 
-pub(crate) mod access;
-pub(crate) mod directory;
-pub(crate) mod look;
-pub(crate) mod walk;
+pub mod access;
+pub mod directory;
+pub mod look;
+pub mod walk;

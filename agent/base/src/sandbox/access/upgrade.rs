@@ -14,7 +14,7 @@ use super::task::{is_behind_gate, owners};
 use crate::sandbox::paths::{self, NESTED, directories};
 
 /// Closes the gates of all sandboxes. Blocks for as long as it takes to visit each.
-pub(crate) fn close_sandboxes(work_dir: &Path) {
+pub fn close_sandboxes(work_dir: &Path) {
     let places = LazyCell::new(places_in_use);
     for gate in paths::run_folders(work_dir).chain([work_dir.join(NESTED)]) {
         close(&gate, |sandbox| {
@@ -27,7 +27,7 @@ pub(crate) fn close_sandboxes(work_dir: &Path) {
 }
 
 /// Closes the gates of volumes. Each comes with whether it is shared.
-pub(crate) fn close_volumes(work_dir: &Path, volumes: &[(PathBuf, bool)]) {
+pub fn close_volumes(work_dir: &Path, volumes: &[(PathBuf, bool)]) {
     let places = LazyCell::new(places_in_use);
     let users = |volume: &Path| {
         let is_shared = volumes.iter().any(|(it, is_shared)| *is_shared && it == volume);

@@ -20,7 +20,7 @@ use crate::work_dir::SANDBOXES;
 const LATEST: &str = "latest";
 
 /// Holds the sandboxes of containers that are in another; in the work directory, of standalone ones.
-pub(crate) const NESTED: &str = "containers";
+pub const NESTED: &str = "containers";
 
 /// The directory of one executor, below which its runs lie.
 pub fn executor_dir(
@@ -50,7 +50,7 @@ pub fn run_dir(
 }
 
 /// The folders `runs` of all executors, of earlier ids of the agent too.
-pub(crate) fn run_folders(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+pub fn run_folders(work_dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let agents = directories(&work_dir.join(SANDBOXES));
     let frameworks = agents.flat_map(|agent| directories(&agent.join("frameworks")));
     let executors = frameworks.flat_map(|framework| directories(&framework.join("executors")));
@@ -58,7 +58,7 @@ pub(crate) fn run_folders(work_dir: &Path) -> impl Iterator<Item = PathBuf> + us
 }
 
 /// The directories in a folder, without links.
-pub(crate) fn directories(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+pub fn directories(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir())).map(|it| it.path())
 }
@@ -73,18 +73,18 @@ pub fn nested_dir(outer: &Path, container: &ContainerId) -> PathBuf {
 }
 
 /// The sandbox that a nested container's sandbox is in.
-pub(crate) fn parent_dir(nested: &Path) -> &Path {
+pub fn parent_dir(nested: &Path) -> &Path {
     nested.ancestors().nth(2).unwrap_or(nested)
 }
 
 /// Splits a sandbox into the outermost one, and the rest, in which a parent container could have put links.
-pub(crate) fn split<'a>(sandbox: &'a Path, container: &ContainerId) -> (&'a Path, &'a Path) {
+pub fn split<'a>(sandbox: &'a Path, container: &ContainerId) -> (&'a Path, &'a Path) {
     let outer = container.as_str().matches('.').fold(sandbox, |dir, _| parent_dir(dir));
     (outer, sandbox.strip_prefix(outer).unwrap_or(sandbox))
 }
 
 /// Deletes a sandbox if it exists, without following such links.
-pub(crate) fn remove(sandbox: &Path, container: &ContainerId) -> io::Result<()> {
+pub fn remove(sandbox: &Path, container: &ContainerId) -> io::Result<()> {
     let (outer, below) = split(sandbox, container);
     match below.parent().zip(below.file_name()) {
         Some((above, name)) if sandbox.exists() => {
@@ -96,7 +96,7 @@ pub(crate) fn remove(sandbox: &Path, container: &ContainerId) -> io::Result<()> 
 }
 
 /// Holds a directory for each isolated container, with its changes to its image.
-pub(crate) fn provisions_dir(work_dir: &Path) -> PathBuf {
+pub fn provisions_dir(work_dir: &Path) -> PathBuf {
     work_dir.join("provisions")
 }
 
@@ -106,7 +106,7 @@ pub fn virtual_latest(framework: &FrameworkId, executor: &ExecutorId) -> String 
 }
 
 /// Makes the sandbox of a nested container, if it isn't there, and gives it to `owner` (uid, gid).
-pub(crate) fn make_nested(sandbox: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
+pub fn make_nested(sandbox: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
     // The directories above it are a task's.
     let outer = parent_dir(sandbox);
     let below = sandbox.strip_prefix(outer).unwrap_or(sandbox);
@@ -152,7 +152,7 @@ fn point_latest(runs: &Path, run: &Path) -> io::Result<()> {
 }
 
 /// The path as it leads from a sandbox to a place below it; `None` when it leads elsewhere.
-pub(crate) fn within(path: &str) -> Option<PathBuf> {
+pub fn within(path: &str) -> Option<PathBuf> {
     let path = Path::new(path);
     let plain = |part: Component<'_>| matches!(part, Component::Normal(_) | Component::CurDir);
     let stays = path.components().all(plain) && path.components().next().is_some();

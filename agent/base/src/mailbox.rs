@@ -5,7 +5,7 @@ use meros_runtime::inbox::{Inbox, Refused};
 
 /// Takes inputs for one agent. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) enum Mailbox {
+pub enum Mailbox {
     /// The core is this agent's own.
     Own(Inbox<Input>),
     /// The core holds many agents, this member among them.
@@ -23,7 +23,7 @@ impl Mailbox {
     ///
     /// # Errors
     /// [`Refused::Stopped`]; the input is gone.
-    pub(crate) async fn send(&self, input: Input) -> Result<(), Refused> {
+    pub async fn send(&self, input: Input) -> Result<(), Refused> {
         match self {
             Self::Own(inbox) => inbox.send(input).await,
             Self::Shared(member, inbox) => inbox.send((*member, input)).await,
@@ -34,7 +34,7 @@ impl Mailbox {
     ///
     /// # Errors
     /// See [`Refused`]; the input is gone.
-    pub(crate) fn try_send(&self, input: Input) -> Result<(), Refused> {
+    pub fn try_send(&self, input: Input) -> Result<(), Refused> {
         match self {
             Self::Own(inbox) => inbox.try_send(input),
             Self::Shared(member, inbox) => inbox.try_send((*member, input)),
@@ -44,16 +44,16 @@ impl Mailbox {
 
 /// One of a herd of simulated agents, counted from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Member(pub(crate) u32);
+pub struct Member(pub u32);
 
 impl Member {
     /// Its place in a list of all members.
-    pub(crate) fn index(self) -> usize {
+    pub fn index(self) -> usize {
         self.0 as usize
     }
 
     /// As it is called outside, where counting begins with 1.
-    pub(crate) fn number(self) -> u32 {
+    pub fn number(self) -> u32 {
         self.0 + 1
     }
 }

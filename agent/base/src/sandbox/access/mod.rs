@@ -13,9 +13,9 @@ mod gate;
 mod task;
 mod upgrade;
 
-pub(crate) use gate::make_behind_gate;
-pub(crate) use task::{TaskAccess, Way};
-pub(crate) use upgrade::{close_sandboxes, close_volumes};
+pub use gate::make_behind_gate;
+pub use task::{TaskAccess, Way};
+pub use upgrade::{close_sandboxes, close_volumes};
 
 /// The mode of the folders above gates: tasks pass them, and can't list them.
-pub(crate) const PASSABLE: u32 = 0o711;
+pub const PASSABLE: u32 = 0o711;

@@ -12,22 +12,23 @@ use tonic::Status;
 
 /// The master that has taken the agent in, and under which id.
 #[derive(Debug, Clone)]
-pub(crate) struct Registration {
-    pub(crate) master: String,
-    pub(crate) agent: AgentId,
+pub struct Registration {
+    pub master: String,
+    pub agent: AgentId,
     /// The link's connection.
-    pub(crate) channel: tonic::transport::Channel,
+    pub channel: tonic::transport::Channel,
 }
 
 /// The way to the leading master.
 #[derive(Debug, Clone)]
-pub(crate) struct Leader {
-    pub(crate) registration: watch::Receiver<Option<Registration>>,
-    pub(crate) identities: Identities,
+pub struct Leader {
+    pub registration: watch::Receiver<Option<Registration>>,
+    pub identities: Identities,
 }
 
 /// A feature's stream to the leader.
-pub(crate) trait LeaderStream {
+#[expect(async_fn_in_trait, reason = "each caller of `follow` knows its stream's type")]
+pub trait LeaderStream {
     /// Between attempts at one master.
     const PAUSES: Backoff;
 
@@ -48,7 +49,7 @@ pub(crate) trait LeaderStream {
 }
 
 /// Returns when the agent's link has ended.
-pub(crate) async fn follow(
+pub async fn follow(
     mut registration: watch::Receiver<Option<Registration>>,
     mut stream: impl LeaderStream,
 ) {

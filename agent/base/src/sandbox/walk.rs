@@ -14,7 +14,7 @@ const BLOCK_BYTES: u64 = 512;
 /// What `du -s` counts: blocks that are taken, a file with several names once, and nothing behind links. What goes
 /// meanwhile, or can't be read, isn't counted.
 #[derive(Debug, Default)]
-pub(crate) struct Walk {
+pub struct Walk {
     tree: TreeWalk,
     linked: HashSet<(u64, u64)>,
     sum: Size,
@@ -23,7 +23,7 @@ pub(crate) struct Walk {
 impl Walk {
     /// Reads whole directories until it has seen so many entries. Returns the size if it has finished; the next step
     /// then begins anew. Blocks.
-    pub(crate) fn step(&mut self, root: &Path, entries_max: usize) -> Option<Size> {
+    pub fn step(&mut self, root: &Path, entries_max: usize) -> Option<Size> {
         self.tree.step(root, entries_max, |Entry { stat: found, .. }| {
             let has_one_name = found.st_nlink == 1
                 || FileType::from_raw_mode(found.st_mode) == FileType::Directory;
@@ -35,7 +35,7 @@ impl Walk {
         self.tree.is_finished().then(|| std::mem::take(self).sum)
     }
 
-    pub(crate) fn is_unfinished(&self) -> bool {
+    pub fn is_unfinished(&self) -> bool {
         !self.tree.is_finished()
     }
 }

@@ -19,12 +19,12 @@ const ATTRIBUTE: &str = "user.meros.role";
 const VALUE_BYTES_MAX: usize = 64;
 
 /// The role that a task's or an executor's resources are allocated to.
-pub(crate) fn role_of(resources: &Resources) -> Option<&str> {
+pub fn role_of(resources: &Resources) -> Option<&str> {
     resources.iter().find_map(|it| Some(it.allocation_role()?.as_str()))
 }
 
 /// The role of the sandbox at `place`, which is in `directory`.
-pub(crate) fn of_sandbox(view: &View, place: &Place, directory: &Path) -> Option<String> {
+pub fn of_sandbox(view: &View, place: &Place, directory: &Path) -> Option<String> {
     let mut tasks = view.tasks.iter().chain(&view.completed).map(|task| &task.spec);
     let task = tasks.find(|it| {
         it.key.framework.as_str() == place.framework && executor_of(it).as_str() == place.executor

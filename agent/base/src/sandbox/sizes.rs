@@ -24,7 +24,7 @@ const NICENESS: i32 = 19;
 
 /// The sizes that were counted.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Sizes(Arc<Shared>);
+pub struct Sizes(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -43,7 +43,7 @@ struct Size {
 
 impl Sizes {
     /// The bytes that each directory takes up, if that is known. Blocks for a moment.
-    pub(crate) fn of(&self, directories: &[&Path]) -> Vec<Option<u64>> {
+    pub fn of(&self, directories: &[&Path]) -> Vec<Option<u64>> {
         let now = Instant::now();
         let mut known = self.0.lock();
         known.retain(|_, size| size.counted.is_none() || now - size.asked < KEPT_FOR);
@@ -105,7 +105,7 @@ impl Shared {
 }
 
 /// Gives this thread a low priority.
-pub(crate) fn go_slowly() {
+pub fn go_slowly() {
     let this = Some(rustix::thread::gettid());
     // Where it can't be lowered, it is as high as everything's.
     let _ = rustix::process::setpriority_process(this, NICENESS);

@@ -10,15 +10,15 @@ use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, lstat, open,
 
 /// A walk that can pause between two directories.
 #[derive(Debug, Default)]
-pub(crate) struct TreeWalk {
+pub struct TreeWalk {
     unread: Vec<Listed>,
 }
 
 /// A file or a directory, which has this name in the open `folder`.
-pub(crate) struct Entry<'a> {
-    pub(crate) folder: &'a OwnedFd,
-    pub(crate) name: &'a OsStr,
-    pub(crate) stat: Stat,
+pub struct Entry<'a> {
+    pub folder: &'a OwnedFd,
+    pub name: &'a OsStr,
+    pub stat: Stat,
 }
 
 /// A directory as its parent has listed it.
@@ -30,12 +30,7 @@ struct Listed {
 
 impl TreeWalk {
     /// Reads whole directories until it has seen so many entries. A finished walk begins anew at `root`. Blocks.
-    pub(crate) fn step(
-        &mut self,
-        root: &Path,
-        entries_max: usize,
-        mut visit: impl FnMut(Entry<'_>),
-    ) {
+    pub fn step(&mut self, root: &Path, entries_max: usize, mut visit: impl FnMut(Entry<'_>)) {
         if self.is_finished() {
             self.unread.extend(lstat(root).map(|found| Listed::new(root.to_owned(), &found)));
         }
@@ -64,7 +59,7 @@ impl TreeWalk {
         }
     }
 
-    pub(crate) fn is_finished(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.unread.is_empty()
     }
 }

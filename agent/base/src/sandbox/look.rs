@@ -14,7 +14,7 @@ use crate::mailbox::Mailbox;
 const STACK_BYTES: usize = 256 << 20;
 
 /// Runs work that may take long on a thread that the agent doesn't wait for when it stops.
-pub(crate) async fn aside<T: Send + 'static>(
+pub async fn aside<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
@@ -25,7 +25,7 @@ pub(crate) async fn aside<T: Send + 'static>(
 }
 
 /// The agent's state. `None`: it stops.
-pub(crate) async fn view(inbox: &Mailbox) -> Option<View> {
+pub async fn view(inbox: &Mailbox) -> Option<View> {
     let (sender, receiver) = oneshot::channel();
     let reply = Reply::new(move |view: View| drop(sender.send(view)));
     inbox.send(Input::View { caller: Caller::default(), reply }).await.ok()?;

@@ -10,55 +10,55 @@ use crate::sandbox::access::PASSABLE;
 use crate::sandbox::paths::NESTED;
 
 /// The directory in it below which all sandboxes lie, under the name that Mesos gave it.
-pub(crate) const SANDBOXES: &str = "slaves";
+pub const SANDBOXES: &str = "slaves";
 
 /// The file in it that the agent's records are in.
-pub(crate) const LOG: &str = "agent.log";
+pub const LOG: &str = "agent.log";
 
 /// The file in it that says how the agent described itself last.
-pub(crate) const DESCRIPTION: &str = "agent.info";
+pub const DESCRIPTION: &str = "agent.info";
 
 /// The file in it with the agent's certificate, if its cluster has some.
-pub(crate) const IDENTITY: &str = "identity.pem";
+pub const IDENTITY: &str = "identity.pem";
 
 /// The file in it with the key of executors' tokens, under `--access cluster`.
-pub(crate) const EXECUTORS_KEY: &str = "executors.key";
+pub const EXECUTORS_KEY: &str = "executors.key";
 
 /// The file in it with the containers of the executors that are older than that key.
-pub(crate) const TOKENLESS_EXECUTORS: &str = "executors.tokenless";
+pub const TOKENLESS_EXECUTORS: &str = "executors.tokenless";
 
 /// The file in it that says where the masters were last.
-pub(crate) const MASTERS: &str = "masters";
+pub const MASTERS: &str = "masters";
 
 /// The file in it with the last agent's runtimes beside the built-in one.
-pub(crate) const RUNTIMES: &str = "runtimes-v1";
+pub const RUNTIMES: &str = "runtimes-v1";
 
 /// The empty file in it that exists while the cluster enforces quotas.
-pub(crate) const ENFORCES_QUOTAS: &str = "enforces-quotas-v1";
+pub const ENFORCES_QUOTAS: &str = "enforces-quotas-v1";
 
 /// The file in it with the endpoints for DNS and load balancing.
-pub(crate) const ENDPOINTS: &str = "endpoints";
+pub const ENDPOINTS: &str = "endpoints";
 
 /// The directory in it with this host's part of the cluster's networks.
-pub(crate) const NETWORK: &str = "network";
+pub const NETWORK: &str = "network";
 
 /// The directory in it with the attachments of containers to CNI networks.
-pub(crate) const CNI: &str = "cni-v1";
+pub const CNI: &str = "cni-v1";
 
 /// The file in it with the program that Docker's containers wait in until they have their network.
-pub(crate) const GATE: &str = "await-network";
+pub const GATE: &str = "await-network";
 
 /// The directory in it with files that were fetched ahead of a launch.
-pub(crate) const FETCHED_AHEAD: &str = "fetched-ahead";
+pub const FETCHED_AHEAD: &str = "fetched-ahead";
 
 /// The directory in it with the tasks that plugins have yet to release.
-pub(crate) const PLUGIN_TASKS: &str = "plugin-tasks-v1";
+pub const PLUGIN_TASKS: &str = "plugin-tasks-v1";
 
 /// The directory in it with the data and the mounts of the cluster's volumes.
-pub(crate) const VOLUMES: &str = "cluster-volumes-v1";
+pub const VOLUMES: &str = "cluster-volumes-v1";
 
 /// The directory in it with the `VOLUME`s of images that are kept for restarts.
-pub(crate) const IMAGE_VOLUMES: &str = "image-volumes-v1";
+pub const IMAGE_VOLUMES: &str = "image-volumes-v1";
 
 /// What releases before 0.3.0 left open to other users, apart from sandboxes and volumes.
 const FORMERLY_OPEN: [&str; 8] = [
@@ -73,7 +73,7 @@ const FORMERLY_OPEN: [&str; 8] = [
 ];
 
 /// Takes the directory, and makes the one for the sandboxes in it. Tasks of any user pass both.
-pub(crate) fn take(path: &Path) -> Result<WorkDir, WorkDirError> {
+pub fn take(path: &Path) -> Result<WorkDir, WorkDirError> {
     // If this fails, taking it does too, and says why.
     let _ = private::make_folder_with_mode(path, 0o755);
     let work_dir = WorkDir::take(path)?;

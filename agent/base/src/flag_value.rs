@@ -24,17 +24,17 @@ pub enum ConfigError {
 ///
 /// # Errors
 /// [`ConfigError::Flag`].
-pub(crate) fn span(flag: &'static str, text: &str) -> Result<Duration, ConfigError> {
+pub fn span(flag: &'static str, text: &str) -> Result<Duration, ConfigError> {
     spans::parse_typed(text).map_err(|error| bad(flag, error))
 }
 
 /// The error of a flag.
-pub(crate) fn bad(flag: &'static str, why: impl ToString) -> ConfigError {
+pub fn bad(flag: &'static str, why: impl ToString) -> ConfigError {
     ConfigError::Flag { flag, why: why.to_string() }
 }
 
 /// The value of a flag, or the text of the file that it names.
-pub(crate) fn value_or_file(text: String, flag: &'static str) -> Result<String, ConfigError> {
+pub fn value_or_file(text: String, flag: &'static str) -> Result<String, ConfigError> {
     // A single word is more likely a mistaken value than a missing file.
     if !text.contains(['/', '.']) && !std::path::Path::new(&text).is_file() {
         return Ok(text);
@@ -44,7 +44,7 @@ pub(crate) fn value_or_file(text: String, flag: &'static str) -> Result<String, 
 }
 
 /// A size with its unit. Taken as bytes, a limit that was meant as megabytes would discard tasks' output.
-pub(crate) fn size(text: &str) -> Result<u64, String> {
+pub fn size(text: &str) -> Result<u64, String> {
     let bytes = sizes::parse(text)?;
     let has_unit = text.trim_end().ends_with(|last: char| last.is_ascii_alphabetic());
     has_unit

@@ -11,27 +11,27 @@ const ENTRIES_MAX: usize = 256;
 
 /// How a task reaches its directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub enum Way {
     /// By their paths on the host.
     Path,
     Mount,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TaskAccess {
+pub struct TaskAccess {
     /// `None`: root, or the agent's own user.
-    pub(crate) user: Option<u32>,
-    pub(crate) way: Way,
+    pub user: Option<u32>,
+    pub way: Way,
 }
 
 impl TaskAccess {
     /// `sandbox` is the outermost one of a nested container.
-    pub(crate) fn grant_sandbox(self, sandbox: &Path) -> io::Result<()> {
+    pub fn grant_sandbox(self, sandbox: &Path) -> io::Result<()> {
         self.user.map_or(Ok(()), |uid| self.grant(sandbox, uid))
     }
 
     /// A task of root may become another user. The owners of the volume's files show which.
-    pub(crate) fn grant_volume(self, volume: &Path) -> io::Result<()> {
+    pub fn grant_volume(self, volume: &Path) -> io::Result<()> {
         let users = self.user.map_or_else(|| owners(volume), |uid| vec![uid]);
         match is_behind_gate(volume) {
             true => users.into_iter().try_for_each(|uid| self.grant(volume, uid)),

@@ -86,7 +86,7 @@ impl TryFrom<Flags> for Settings {
 
 impl Settings {
     /// The flags in effect, for `/flags`.
-    pub(crate) fn in_effect(&self) -> [(&'static str, String); 3] {
+    pub fn in_effect(&self) -> [(&'static str, String); 3] {
         [
             ("disk_watch_interval", spans::text(self.interval)),
             ("gc_delay", spans::text(self.delay)),
@@ -102,7 +102,7 @@ impl Settings {
 
 /// The results of all sweeps.
 #[derive(Debug, Default)]
-pub(crate) struct GcMetrics {
+pub struct GcMetrics {
     deleted: AtomicU64,
     failed: AtomicU64,
     pending: AtomicU64,
@@ -111,7 +111,7 @@ pub(crate) struct GcMetrics {
 
 impl GcMetrics {
     /// The values under Mesos's names.
-    pub(crate) fn numbers(&self) -> [(&'static str, u64); 4] {
+    pub fn numbers(&self) -> [(&'static str, u64); 4] {
         [
             ("gc/path_removals_succeeded", &self.deleted),
             ("gc/path_removals_failed", &self.failed),
@@ -123,7 +123,7 @@ impl GcMetrics {
 }
 
 /// Deletes the old sandboxes of the agent in `work_dir` until `done`. It looks early when the disk `is_short`.
-pub(crate) async fn run(
+pub async fn run(
     settings: Settings,
     metrics: Arc<GcMetrics>,
     work_dir: PathBuf,
