@@ -29,7 +29,6 @@ use super::journal::Journal;
 use super::ledger::Ledger;
 use super::shared::SharedNetworks;
 use super::stream::{Joining, NO_LEADER};
-use crate::containerizer::Privileges;
 
 /// Longer than an election, and the agents' return to the new leader.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -93,6 +92,7 @@ impl Opened {
         (address, publish_address): (std::net::IpAddr, Ipv4Addr),
         names: MemberNames,
         private_ports: PrivatePorts,
+        is_privileged: bool,
     ) -> io::Result<Option<Self>> {
         if !flags.cluster_network && !directory.exists() {
             return Ok(None);
@@ -100,7 +100,7 @@ impl Opened {
         let std::net::IpAddr::V4(address) = address else {
             return Err(io::Error::other("the agent needs an IPv4 address"));
         };
-        if Privileges::get() != Privileges::Root {
+        if !is_privileged {
             return Err(io::Error::other(
                 "the agent needs root, and the right to create namespaces",
             ));

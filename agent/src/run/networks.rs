@@ -9,6 +9,7 @@ use meros_agent_services::{FallbackSettings, MemberNames};
 
 use super::publish_address;
 use crate::config::{Config, OnShutdown, Recover};
+use crate::containerizer::Privileges;
 use crate::daemon_networks::DaemonNetworks;
 use crate::error::RunError;
 use crate::networks::{JOURNAL, Opened, SharedNetworks};
@@ -26,7 +27,9 @@ pub(super) fn open(
             (host.work_dir.join(NETWORK), (host.address.ip(), publish_address(bound)));
         let names = MemberNames::new(config.resolver.clone(), config.services.virtual_ip_range);
         let private = config.resolver.private_ports().clone();
-        opened = Opened::open((&config.networks, shared), &directory, addresses, names, private)
+        let is_privileged = Privileges::get() == Privileges::Root;
+        let settings = (&config.networks, shared);
+        opened = Opened::open(settings, &directory, addresses, names, private, is_privileged)
             .map_err(RunError::Networks)?;
         networks = opened.as_ref().map(|it| it.networks.clone());
     }
