@@ -118,9 +118,9 @@ pub struct Config {
     /// DNS and load balancing.
     pub services: meros_agent_services::Flags,
     /// The cluster's networks.
-    pub networks: crate::networks::Flags,
+    pub networks: meros_agent_members::Flags,
     /// Set for agents of one process that have one part in those networks.
-    pub shared_networks: Option<crate::networks::SharedNetworks>,
+    pub shared_networks: Option<meros_agent_members::SharedNetworks>,
     /// Agents of one process that share it have one DNS server and load balancer.
     pub resolver: Resolver,
     /// Ports that are never published; `None`: all that the agent offers.

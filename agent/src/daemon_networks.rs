@@ -7,6 +7,7 @@ use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
+use meros_agent_members::{Networks, Place, Wish};
 use meros_plugin_api::cluster_networks::{ClusterNetworks, GATE};
 use meros_plugin_api::container_runtime::{
     BoxFuture, ContainerLaunch, PersistentVolume, VolumeKind,
@@ -19,7 +20,6 @@ use tokio::task::spawn_blocking;
 
 use crate::containerizer::{InitProgram, LaunchSpec, default_hostname, wish_of};
 use crate::names::add_resolver;
-use crate::networks::{Networks, Place, Wish};
 use crate::transfer::Process;
 
 /// Options that only a network of the daemon can have.

@@ -10,6 +10,7 @@ use meros_agent_core::effect::{Effect, LaunchExecutor, Level};
 use meros_agent_core::executors::Kind;
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Found, Overrun, Room};
+use meros_agent_members::Networks;
 use meros_plugin_api::authn::SecretGenerator;
 use meros_proto::ids::ContainerId;
 use meros_proto::resources::Resource;
@@ -26,7 +27,6 @@ use crate::executor::{command, launch};
 use crate::health::CheckerHandle;
 use crate::image_volumes::ImageVolumes;
 use crate::link::{LinkHandle, Order};
-use crate::networks::Networks;
 use crate::prepare::{Job, Preparations};
 
 /// What effects are carried out with.

@@ -193,7 +193,7 @@ pub struct Flags {
 
     /// The cluster's networks.
     #[command(flatten)]
-    pub networks: crate::networks::Flags,
+    pub networks: meros_agent_members::Flags,
 
     /// Rotation of tasks' output.
     #[command(flatten)]

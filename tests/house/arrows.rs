@@ -269,11 +269,25 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("meros-agent-base", &["meros-agent-core", "meros-images", "meros-proto", "meros-runtime"]),
     (
-        "meros-agent",
+        "meros-agent-members",
         &[
             "meros-agent-base",
             "meros-agent-network",
             "meros-networks",
+            "meros-agent-core",
+            "meros-agent-services",
+            "meros-namespaces",
+            "meros-proto",
+            "meros-runtime",
+            "meros-services",
+        ],
+    ),
+    (
+        "meros-agent",
+        &[
+            "meros-agent-base",
+            "meros-agent-members",
+            "meros-agent-network",
             "meros-access",
             "meros-agent-core",
             "meros-agent-services",

@@ -43,7 +43,7 @@ pub struct ContainerizerConfig {
     /// The agent's DNS server.
     pub resolver: Resolver,
     /// `None`: containers can join only networks of the host.
-    pub networks: Option<crate::networks::Networks>,
+    pub networks: Option<meros_agent_members::Networks>,
     /// Whether `disk/xfs` sets limits.
     pub enforce_disk_quota: bool,
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use meros_agent_base::sandbox::paths;
+use meros_agent_members::Wish;
 use meros_images::{Image, tree};
 use meros_launcher::setup::{Setup, SetupStep};
 use meros_launcher::wire::Hello;
@@ -33,7 +34,6 @@ use super::request::{Network, Request};
 use super::spec::{LaunchSpec, Nesting};
 use super::state::State;
 use super::{command, entrypoint, layout, program};
-use crate::networks::Wish;
 
 /// So many isolated containers are prepared at a time.
 const PARALLEL: usize = 4;

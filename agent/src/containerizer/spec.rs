@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use meros_agent_base::sandbox::volumes::VolumeLink;
+use meros_agent_members::Applicant;
 use meros_plugin_api::container_runtime::ExecCommand;
 use meros_proto::{containers::Limits, ids::ContainerId, resources::Ranges, v1};
 
 use crate::additions::{AddedFile, Mount};
-use crate::networks::Applicant;
 
 /// What to run.
 #[derive(Debug, Clone)]

@@ -7,6 +7,7 @@ use meros_agent_base::executor_id::executor_of;
 use meros_agent_base::host::Host;
 use meros_agent_base::sandbox::{paths, volumes};
 use meros_agent_core::effect::Launch;
+use meros_agent_members::Applicant;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
@@ -15,7 +16,6 @@ use super::environment::{self, LaunchContext};
 use super::limits;
 use crate::containerizer::{LaunchSpec, Nesting};
 use crate::executor::settings::{LaunchSettings, Overhead};
-use crate::networks::Applicant;
 use crate::{image_volumes, names};
 
 /// What the containerizer needs to know to start a task: a command by itself, or one in the container of

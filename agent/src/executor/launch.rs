@@ -12,6 +12,7 @@ use meros_agent_base::sandbox::{paths, volumes};
 use meros_agent_core::effect::{LaunchExecutor, UpdateExecutor};
 use meros_agent_core::executors::Kind;
 use meros_agent_core::task::TaskSpec;
+use meros_agent_members::Applicant;
 use meros_proto::containers::Feature;
 use meros_proto::resources::Resources;
 use meros_proto::wire::{self, DecodeError, Encoding};
@@ -22,7 +23,6 @@ use super::limits;
 use crate::containerizer::{LaunchSpec, Nesting, Privileges};
 use crate::executor::settings::LaunchSettings;
 use crate::names;
-use crate::networks::Applicant;
 
 /// The longest wait between two attempts of an executor to reach its agent again.
 const SUBSCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);

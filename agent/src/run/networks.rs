@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meros_agent_base::host::Host;
 use meros_agent_base::work_dir::{GATE, NETWORK};
+use meros_agent_members::{JOURNAL, Opened, SharedNetworks};
 use meros_agent_services::{FallbackSettings, MemberNames};
 
 use super::publish_address;
@@ -12,7 +13,6 @@ use crate::config::{Config, OnShutdown, Recover};
 use crate::containerizer::Privileges;
 use crate::daemon_networks::DaemonNetworks;
 use crate::error::RunError;
-use crate::networks::{JOURNAL, Opened, SharedNetworks};
 
 /// What the agent has to run, and the way to it. One that uses another agent's part has only the way.
 pub(super) fn open(
@@ -27,7 +27,7 @@ pub(super) fn open(
             (host.work_dir.join(NETWORK), (host.address.ip(), publish_address(bound)));
         let names = MemberNames::new(config.resolver.clone(), config.services.virtual_ip_range);
         let private = config.resolver.private_ports().clone();
-        let is_privileged = Privileges::get() == Privileges::Root;
+        let is_privileged = || Privileges::get() == Privileges::Root;
         let settings = (&config.networks, shared);
         opened = Opened::open(settings, &directory, addresses, names, private, is_privileged)
             .map_err(RunError::Networks)?;

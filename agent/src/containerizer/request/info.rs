@@ -1,5 +1,6 @@
 //! Reads a `ContainerInfo`.
 
+use meros_agent_members::Wish;
 use meros_images::{Credentials, ImageName, PullRequest};
 use meros_plugin_api::container_runtime::TerminalSize;
 use meros_proto::containers::DEFAULT_BRIDGE;
@@ -11,7 +12,6 @@ use meros_proto::{networks, v1};
 use super::types::{Network, PortMapping, Request, VolumeSource};
 use super::{options, volumes};
 use crate::containerizer::spec::LaunchSpec;
-use crate::networks::Wish;
 
 const VOLUMES_MAX: usize = 256;
 const PORTS_MAX: usize = 1024;

@@ -3,13 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
-pub(crate) use meros_agent_network::PortMapping;
+use meros_agent_members::Attachment;
 use meros_images::PullRequest;
 use meros_plugin_api::container_runtime::TerminalSize;
 use meros_proto::v1;
 
 use crate::containerizer::cni::Connection;
-use crate::networks::Attachment;
+
+pub(crate) use meros_agent_network::PortMapping;
 
 #[derive(Debug, Default)]
 pub(crate) struct Request {

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex};
 
+use meros_agent_members::Attachment;
 use meros_agent_network::{Access, Bridge, TableGuard};
 use meros_agent_services::Resolver;
 use meros_launcher::setup::SetupStep;
@@ -23,7 +24,6 @@ use crate::containerizer::isolators::privileges::Privileges;
 use crate::containerizer::live::LiveContainer;
 use crate::containerizer::request::{Network, PortMapping};
 use crate::containerizer::state::State;
-use crate::networks::Attachment;
 
 #[derive(Debug)]
 pub(crate) struct Networks {

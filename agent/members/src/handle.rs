@@ -33,7 +33,7 @@ use super::stream::{Joining, NO_LEADER};
 /// Longer than an election, and the agents' return to the new leader.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
 const EVENTS_MAX: usize = 256;
-pub(crate) const JOURNAL: &str = "journal";
+pub const JOURNAL: &str = "journal";
 /// Where agents that share the network have their host ports. DNS and virtual addresses are further up.
 const SHARING_AGENTS: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 25);
 
@@ -58,27 +58,27 @@ pub(super) struct Shared {
 }
 
 /// Read from the disk, but not running yet.
-pub(crate) struct Opened {
-    pub(crate) networks: Networks,
+pub struct Opened {
+    pub networks: Networks,
     applier: Box<Applier>,
     orders: mpsc::UnboundedReceiver<Order>,
 }
 
 /// Where a container is in the networks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) address: Ipv4Addr,
+pub struct Place {
+    pub address: Ipv4Addr,
     /// The host's address.
-    pub(crate) gateway: Ipv4Addr,
-    pub(crate) name_server: Option<Ipv4Addr>,
+    pub gateway: Ipv4Addr,
+    pub name_server: Option<Ipv4Addr>,
 }
 
 /// An admitted container, whose rules are in the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Attachment {
-    pub(crate) place: Place,
+pub struct Attachment {
+    pub place: Place,
     /// Each as `NAMESPACE/NAME`.
-    pub(crate) networks: Vec<String>,
+    pub networks: Vec<String>,
 }
 
 impl Opened {
@@ -86,13 +86,13 @@ impl Opened {
     ///
     /// # Errors
     /// For the operator.
-    pub(crate) fn open(
+    pub fn open(
         (flags, sharing): (&Flags, Option<&SharedNetworks>),
         directory: &Path,
         (address, publish_address): (std::net::IpAddr, Ipv4Addr),
         names: MemberNames,
         private_ports: PrivatePorts,
-        is_privileged: bool,
+        is_privileged: fn() -> bool,
     ) -> io::Result<Option<Self>> {
         if !flags.cluster_network && !directory.exists() {
             return Ok(None);
@@ -100,7 +100,7 @@ impl Opened {
         let std::net::IpAddr::V4(address) = address else {
             return Err(io::Error::other("the agent needs an IPv4 address"));
         };
-        if !is_privileged {
+        if !is_privileged() {
             return Err(io::Error::other(
                 "the agent needs root, and the right to create namespaces",
             ));
@@ -147,7 +147,7 @@ impl Opened {
     }
 
     /// Releases the members whose containers ended while no agent ran.
-    pub(crate) fn keeping_only(mut self, exists: impl Fn(&ContainerId) -> bool) -> Self {
+    pub fn keeping_only(mut self, exists: impl Fn(&ContainerId) -> bool) -> Self {
         for (container, _) in lock(&self.networks.0.members).extract_if(|it, _| !exists(it)) {
             self.applier.ledger.release(&container);
         }
@@ -155,7 +155,7 @@ impl Opened {
     }
 
     /// Works until `done`.
-    pub(crate) async fn run(self, leader: Leader, core: Inbox<Input>, done: CancellationToken) {
+    pub async fn run(self, leader: Leader, core: Inbox<Input>, done: CancellationToken) {
         let mut obstacle = self.applier.obstacle.subscribe();
         let reporting = async move {
             while obstacle.changed().await.is_ok() {
@@ -182,7 +182,7 @@ impl Networks {
     ///
     /// # Errors
     /// For the user.
-    pub(crate) async fn attach(
+    pub async fn attach(
         &self,
         container: &ContainerId,
         (applicant, wish): (&Applicant, Wish),
@@ -212,30 +212,30 @@ impl Networks {
     }
 
     /// Gives a network namespace the link of an admitted address. Blocks.
-    pub(crate) fn connect(&self, address: Ipv4Addr, namespace: BorrowedFd<'_>) -> io::Result<()> {
+    pub fn connect(&self, address: Ipv4Addr, namespace: BorrowedFd<'_>) -> io::Result<()> {
         self.0.links.connect(address, namespace)
     }
 
-    pub(crate) fn address_of(&self, container: &ContainerId) -> Option<Ipv4Addr> {
+    pub fn address_of(&self, container: &ContainerId) -> Option<Ipv4Addr> {
         *lock(&self.0.members).get(container)?
     }
 
     /// Only queues.
-    pub(crate) fn set_ready(&self, container: ContainerId, is_ready: bool) {
+    pub fn set_ready(&self, container: ContainerId, is_ready: bool) {
         if self.address_of(&container).is_some() {
             self.0.order(Order::SetReady(container, is_ready));
         }
     }
 
     /// A container has ended. Only queues.
-    pub(crate) fn release(&self, container: &ContainerId) {
+    pub fn release(&self, container: &ContainerId) {
         if lock(&self.0.members).remove(container).is_some() {
             self.0.order(Order::Release(container.clone()));
         }
     }
 
     /// Follows the end of [`Opened::run`]. Unless the agent `is_leaving`, the kernel keeps forwarding.
-    pub(crate) async fn close(self, is_leaving: bool) {
+    pub async fn close(self, is_leaving: bool) {
         let close = move || match is_leaving {
             true => self.0.remove(),
             false => {

@@ -24,21 +24,21 @@ pub struct Applicant {
 
 /// What a container's description asks for.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Wish {
-    pub(crate) networks: Vec<String>,
-    pub(crate) address: Option<Ipv4Addr>,
-    pub(crate) ports: Vec<PortMapping>,
-    pub(crate) hostname: Option<String>,
+pub struct Wish {
+    pub networks: Vec<String>,
+    pub address: Option<Ipv4Addr>,
+    pub ports: Vec<PortMapping>,
+    pub hostname: Option<String>,
 }
 
 impl Applicant {
-    pub(crate) fn of_task(task: &v1::TaskInfo, resources: &Resources) -> Option<Arc<Self>> {
+    pub fn of_task(task: &v1::TaskInfo, resources: &Resources) -> Option<Arc<Self>> {
         let id = task.task_id.as_ref().map_or("", |it| it.value());
         names_network(task.container.as_deref()).then(|| Self::new(id, &[task], resources))
     }
 
     /// `tasks` are called for only if it names a network.
-    pub(crate) fn of_executor(
+    pub fn of_executor(
         executor: &v1::ExecutorInfo,
         resources: &Resources,
         tasks: impl Iterator<Item = v1::TaskInfo>,
@@ -75,7 +75,7 @@ impl Applicant {
     }
 
     /// Whether its namespace lets it use a bridge or a CNI network of this name.
-    pub(crate) fn may_join_host_network(&self, name: &str) -> bool {
+    pub fn may_join_host_network(&self, name: &str) -> bool {
         meros_namespaces::may_join_host_network(&self.labels, name)
     }
 
@@ -83,7 +83,7 @@ impl Applicant {
     ///
     /// # Errors
     /// For the user.
-    pub(crate) fn member(
+    pub fn member(
         &self,
         wish: Wish,
         host_has: impl Fn(&str) -> bool,

@@ -29,6 +29,8 @@
 //! sent before is in the journal and in the kernel. A restarted agent therefore never knows less than a running
 //! container relies on.
 
+#![allow(missing_docs, reason = "internal crate: names and types document themselves")]
+
 mod applicant;
 mod claim;
 mod flags;
@@ -45,11 +47,11 @@ mod stream;
 mod fallback;
 
 pub use applicant::Applicant;
-pub(crate) use applicant::Wish;
+pub use applicant::Wish;
 pub use claim::HostReport;
 pub use fallback::run_dns_fallback;
 pub use flags::Flags;
 pub use handle::Networks;
-pub(crate) use handle::{Attachment, JOURNAL, Opened, Place};
+pub use handle::{Attachment, JOURNAL, Opened, Place};
 pub use meros_agent_services::FALLBACK_VERB;
 pub use shared::SharedNetworks;

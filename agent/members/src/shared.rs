@@ -40,7 +40,7 @@ impl SharedNetworks {
     }
 
     /// `None` for the first agent.
-    pub(crate) fn opened(&self) -> Option<Networks> {
+    pub fn opened(&self) -> Option<Networks> {
         lock(&self.0).networks.clone()
     }
 
@@ -54,7 +54,7 @@ impl SharedNetworks {
     }
 
     /// Takes the containers that one agent has found. After the last agent, all other members are released.
-    pub(crate) fn keep(&self, existing: &HashSet<ContainerId>) {
+    pub fn keep(&self, existing: &HashSet<ContainerId>) {
         let mut state = lock(&self.0);
         state.missing.retain(|it| !existing.contains(it));
         state.searching = state.searching.saturating_sub(1);

@@ -142,7 +142,7 @@ fn a_requested_address_must_be_free_and_of_this_host() {
 
 #[test]
 fn the_sample_of_version_1_is_read() {
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/formats/0.3.0/network-journal");
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/formats/0.3.0/network-journal");
     let ledger = Ledger::recover(Journal::open(sample.as_ref()).unwrap().1);
     let (own, members) = (ledger.addresses(), ledger.view().members());
     assert_eq!((own.len(), members.len(), ledger.view().peers().len()), (1, 3, 1));
