@@ -10,6 +10,9 @@ use std::time::Duration;
 use std::{fs, io};
 
 use meros_agent_base::sandbox::paths;
+use meros_agent_containers::containerizer::live::LiveContainer;
+use meros_agent_containers::containerizer::{Containerizer, Found, LaunchSpec};
+use meros_agent_containers::fetcher::Fetches;
 use meros_proto::containers::{ContainerExit, ExitStatus};
 use meros_proto::ids::ContainerId;
 use meros_proto::v1::agent::call::LaunchContainer;
@@ -22,10 +25,6 @@ use tokio::sync::{SetOnce, oneshot};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
-
-use crate::containerizer::live::LiveContainer;
-use crate::containerizer::{Containerizer, Found, LaunchSpec};
-use crate::fetcher::Fetches;
 
 const DIRECTORY: &str = "api-containers-v1";
 const CONTAINERS_MAX: usize = 10_000;

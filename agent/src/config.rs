@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use meros_agent_base::flag_value::{bad, span, value_or_file};
+use meros_agent_containers::additions::AllAdditions;
 use meros_proto::attributes::Attributes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::required::Required;
@@ -17,7 +18,6 @@ use meros_runtime::tls::accept::TlsMode;
 use meros_runtime::tls::token::Invitation;
 use tokio_util::sync::CancellationToken;
 
-use crate::additions::AllAdditions;
 use crate::executor::settings::LaunchSettings;
 use crate::flags::Flags;
 use crate::image_volumes::ImageVolumes;
@@ -28,7 +28,6 @@ pub use meros_agent_services::Resolver;
 
 pub use crate::executor::settings::Overhead;
 pub use crate::executor::socket::Settings as SocketSettings;
-pub use crate::fetcher::settings::Settings as FetcherSettings;
 pub use crate::flags::Recover;
 pub use crate::oversubscription::settings::{
     Settings as OversubscriptionSettings, Source as OversubscriptionSource,
@@ -37,6 +36,7 @@ pub use crate::reconfigure::ReconfigurationPolicy;
 pub use meros_agent_base::flag_value::ConfigError;
 pub use meros_agent_base::sandbox::gc::Settings as GcSettings;
 pub use meros_agent_base::sandbox::quota::Settings as QuotaSettings;
+pub use meros_agent_containers::fetcher::settings::Settings as FetcherSettings;
 
 /// What the agent is run with.
 #[derive(Debug, Clone)]
@@ -114,7 +114,7 @@ pub struct Config {
     /// Whether the disk is a limit.
     pub quota: QuotaSettings,
     /// Images and isolation in the built-in runtime.
-    pub containers: crate::containerizer::Flags,
+    pub containers: meros_agent_containers::containerizer::Flags,
     /// DNS and load balancing.
     pub services: meros_agent_services::Flags,
     /// The cluster's networks.
@@ -153,7 +153,7 @@ pub enum OnShutdown {
 pub struct LauncherCommand {
     /// The executable.
     pub exe: PathBuf,
-    /// Arguments with which it calls [`crate::launcher::main`].
+    /// Arguments with which it calls [`meros_agent_containers::launcher::main`].
     pub args: Vec<String>,
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meros_agent_base::host::Host;
 use meros_agent_base::sandbox::volumes;
+use meros_agent_containers::containerizer::{self, Containerizer, WaitStatus};
 use meros_agent_core::Input;
 use meros_agent_core::effect::{Effect, LaunchExecutor, Level};
 use meros_agent_core::executors::Kind;
@@ -19,7 +20,6 @@ use meros_runtime::log_file;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{info, warn};
 
-use crate::containerizer::{self, Containerizer, WaitStatus};
 use crate::dispatch::Router;
 use crate::executor::settings::LaunchSettings;
 use crate::executor::streams::Streams;

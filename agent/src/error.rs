@@ -4,14 +4,13 @@ use std::io;
 use std::path::PathBuf;
 
 use meros_agent_base::flag_value::ConfigError;
+use meros_agent_containers::containerizer::StartError;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::resources::Resources;
 use meros_runtime::log_file::OpenError;
 use meros_runtime::server::ListenError;
 use meros_runtime::tls::enrol::JoinError;
 use meros_runtime::work_dir::WorkDirError;
-
-use crate::containerizer::StartError;
 
 /// Why the agent could not start, or had to end. With [`RunError::Ended`] its tasks have ended too;
 /// otherwise they run on without it for the recovery timeout.

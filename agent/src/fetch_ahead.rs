@@ -11,6 +11,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meros_agent_base::work_dir;
+use meros_agent_containers::containerizer::{Containerizer, LaunchSpec};
+use meros_agent_containers::fetcher::{Fetches, Stage};
+use meros_agent_containers::runtimes::Runtimes;
 use meros_namespaces::of_confined_fetch;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
@@ -22,12 +25,9 @@ use meros_secrets::places::{self, Place};
 use meros_secrets::split_grant;
 use tokio_util::sync::CancellationToken;
 
-use crate::containerizer::{Containerizer, LaunchSpec};
 use crate::executor::settings::CONFINED_USER;
-use crate::fetcher::{Fetches, Stage};
 use crate::link::{LinkHandle, Order};
 use crate::prepare::secrets::SecretClient;
-use crate::runtimes::Runtimes;
 
 /// The requests that are worked on at once. Further ones are answered as unavailable.
 const REQUESTS_MAX: usize = 64;

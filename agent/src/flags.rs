@@ -169,7 +169,7 @@ pub struct Flags {
 
     /// Fetching.
     #[command(flatten)]
-    pub fetcher: crate::fetcher::settings::Flags,
+    pub fetcher: meros_agent_containers::fetcher::settings::Flags,
 
     /// Old sandboxes.
     #[command(flatten)]
@@ -185,7 +185,7 @@ pub struct Flags {
 
     /// Images and isolation.
     #[command(flatten)]
-    pub containers: crate::containerizer::Flags,
+    pub containers: meros_agent_containers::containerizer::Flags,
 
     /// DNS and load balancing.
     #[command(flatten)]

@@ -18,6 +18,8 @@ use std::{fs, io};
 use meros_agent_base::sandbox::look::aside;
 use meros_agent_base::sandbox::paths;
 use meros_agent_base::work_dir;
+use meros_agent_containers::containerizer::LaunchSpec;
+use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::effect::Launch;
 use meros_images::{Digest, VolumeFolder, tree};
 use meros_proto::containers::RuntimeKind;
@@ -28,9 +30,6 @@ use meros_runtime::sync::lock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, warn};
-
-use crate::containerizer::LaunchSpec;
-use crate::runtimes::Runtimes;
 
 /// How long a folder waits for its next container.
 const KEPT_FOR: Duration = Duration::from_secs(3600);

@@ -74,8 +74,8 @@ fn unsafe_code_is_only_in_the_launcher_and_the_isolators() {
         let path = file.to_string_lossy().into_owned();
         let allowed = [
             "agent/launcher/",
-            "agent/src/launcher/",
-            "agent/src/containerizer/isolators/",
+            "agent/containers/src/launcher/",
+            "agent/containers/src/containerizer/isolators/",
             "tests/house/",
         ]
         .iter()

@@ -5,7 +5,7 @@
 //! reaps, so that an exit status is never lost. It doesn't use tokio, holds no lock for long, and
 //! makes no decisions: the agent's orders say what to start, and in which sandbox and cgroups.
 //!
-//! The agent's side is in `agent/src/launcher`. `wire` is the protocol between the
+//! The agent's side is in `agent/containers/src/launcher`. `wire` is the protocol between the
 //! two, `socket` the files by which they find each other. The process begins in [`main()`], then
 //! stays in `event_loop`; `peers` has its connections, `tasks` its table, `ends` the results of
 //! ended tasks, and `ending` ends tasks. `start` starts tasks (`clone` creates each `child`, and

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use meros_agent_base::sandbox::paths;
+use meros_agent_containers::containerizer::{LaunchSpec, Nesting};
 use meros_launcher::LAUNCHER_GROUP;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::ids::ContainerId;
@@ -19,7 +20,6 @@ use super::operator::{answer_encoding, missing, of};
 use super::target::ContainerAccess;
 use super::{Answer, Api, Request};
 use crate::api_containers::{Record, exited, termination};
-use crate::containerizer::{LaunchSpec, Nesting};
 
 /// With an ending, an id still makes a file name.
 const ID_BYTES_MAX: usize = 242;

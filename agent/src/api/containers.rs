@@ -13,6 +13,8 @@ use meros_agent_base::host::Host;
 use meros_agent_base::sandbox::paths;
 use meros_agent_base::sandbox::role::role_of;
 use meros_agent_base::sandbox::sizes::Sizes;
+use meros_agent_containers::containerizer::{Cgroups, measure_network};
+use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::executors::ExecutorKey;
 use meros_agent_core::task::TaskSpec;
 use meros_agent_core::view::{TaskView, View};
@@ -30,9 +32,7 @@ use serde_json::{Value, json};
 use super::model::executor_name;
 use super::viewer::user_of_task;
 use super::{Api, Request};
-use crate::containerizer::{Cgroups, measure_network};
 use crate::link::translate::{place_of, status as full_status};
-use crate::runtimes::Runtimes;
 
 /// How long a runtime may take to report what a container uses.
 const USAGE_PATIENCE: Duration = Duration::from_secs(2);

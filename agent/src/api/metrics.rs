@@ -5,6 +5,7 @@ mod catalog;
 use std::collections::BTreeMap;
 
 use meros_agent_base::host::Host;
+use meros_agent_containers::fetcher::Fetches;
 use meros_agent_core::input::Room;
 use meros_agent_core::view::View;
 use meros_proto::resources::Resources;
@@ -14,7 +15,6 @@ use meros_runtime::metrics;
 use meros_runtime::runner::RunnerMetrics;
 
 use super::Api;
-use crate::fetcher::Fetches;
 
 impl Api {
     /// Names and values.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
+use meros_agent_containers::containerizer::live::LiveContainer;
 use meros_plugin_api::authz::Action;
 use meros_plugin_api::container_runtime::{ExecCommand, Output, Session, TerminalSize};
 use meros_proto::containers::ExitStatus;
@@ -26,7 +27,6 @@ use super::answer::{forbidden, invalid};
 use super::operator::answer_encoding;
 use super::target::{ContainerAccess, Target};
 use super::{Answer, Api, Request};
-use crate::containerizer::live::LiveContainer;
 
 pub(super) const RECORDIO: &str = "application/recordio";
 const SESSIONS_MAX: usize = 1_000;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_agent_base::sandbox::role::role_of;
+use meros_agent_containers::containerizer::{Containerizer, LaunchSpec, Nesting};
 use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_agent_core::view::View;
 use meros_namespaces::may_be_confined;
@@ -17,7 +18,6 @@ use meros_proto::wire::{self, Encoding};
 use super::answer::{forbidden, invalid, lacks};
 use super::{Answer, Api, Request};
 use crate::api_containers::{ApiContainers, Record};
-use crate::containerizer::{Containerizer, LaunchSpec, Nesting};
 use crate::executor::settings::{LaunchSettings, Overhead};
 use crate::executor::{command, environment, launch, limits};
 

@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_agent_containers::transfer::{self, Direction, PortError, Process, Reach, Rights};
 use meros_archive::{Links, Unpacking};
 use meros_plugin_api::authz::Action;
 use meros_plugin_api::container_runtime::Session;
@@ -19,7 +20,6 @@ use super::answer::invalid;
 use super::sessions::{Purpose, output_encoding};
 use super::target::{ContainerAccess, Target};
 use super::{Answer, Api, Request};
-use crate::transfer::{self, Direction, PortError, Process, Reach, Rights};
 
 pub(super) const ROOT: &str = "root";
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use meros_agent_base::host::Host;
+use meros_agent_containers::runtimes::Order;
 use meros_agent_core::Input;
 use meros_agent_core::input::ContainerEvent;
 use meros_plugin_api::container_runtime::{ContainerLaunch, ContainerRuntime};
@@ -15,7 +16,6 @@ use tracing::info;
 use super::{Expected, events};
 use crate::executor::container;
 use crate::executor::settings::LaunchSettings;
-use crate::runtimes::Order;
 
 /// Drives one runtime.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! Drives the agent's container runtimes: the built-in one, and others such as the one for Docker.
 //!
-//! Start at [`Router`], which passes each order of the core to the runtime of its container. [`crate::runtimes`] are the
+//! Start at [`Router`], which passes each order of the core to the runtime of its container. [`meros_agent_containers::runtimes`] are the
 //! others. Each has a `driver`: a task that first recovers the containers of an earlier agent, and then carries out
 //! the orders in turn. What it reports becomes inputs of the core in `events`.
 //!

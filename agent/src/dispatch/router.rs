@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_base::host::Host;
+use meros_agent_containers::containerizer::Containerizer;
+use meros_agent_containers::runtimes::{Order, Runtimes};
 use meros_agent_core::Agent;
 use meros_agent_core::effect::{Launch, LaunchExecutor, UpdateExecutor};
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 
-use crate::containerizer::Containerizer;
 use crate::executor::settings::LaunchSettings;
 use crate::executor::{command, environment, launch, limits};
-use crate::runtimes::{Order, Runtimes};
 
 /// The containers that an earlier agent left to each runtime beside the built-in one.
 pub(crate) type Expected = HashMap<RuntimeKind, Vec<ContainerId>>;

@@ -9,14 +9,13 @@ use std::sync::Arc;
 use meros_agent_base::host::Host;
 use meros_agent_base::sandbox::paths;
 use meros_agent_base::work_dir::RUNTIMES;
+use meros_agent_containers::containerizer::Found;
 use meros_agent_core::Agent;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::ids::ContainerId;
 use meros_runtime::whole_file;
 use tracing::warn;
-
-use crate::containerizer::Found;
 
 pub(crate) struct Standby(Vec<(Arc<dyn RuntimeFactory>, Vec<ContainerId>)>);
 

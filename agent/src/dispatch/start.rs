@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use meros_agent_base::host::Host;
+use meros_agent_containers::runtimes::{Entry, Runtimes};
 use meros_agent_core::Input;
 use meros_plugin_api::container_runtime::{
     ContainerRuntime, EventSink, RuntimeFactory, RuntimeHost,
@@ -14,7 +15,6 @@ use super::driver::Driver;
 use super::events;
 use crate::error::RunError;
 use crate::executor::settings::LaunchSettings;
-use crate::runtimes::{Entry, Runtimes};
 
 /// Makes a runtime by each factory. `inputs` takes what they report.
 ///

@@ -6,6 +6,8 @@
 use meros_agent_base::executor_id::executor_of;
 use meros_agent_base::host::Host;
 use meros_agent_base::sandbox::{paths, volumes};
+use meros_agent_containers::containerizer::{LaunchSpec, Nesting};
+use meros_agent_containers::names;
 use meros_agent_core::effect::Launch;
 use meros_agent_members::Applicant;
 use meros_proto::containers::RuntimeKind;
@@ -14,9 +16,8 @@ use meros_proto::wire::{self, Encoding};
 
 use super::environment::{self, LaunchContext};
 use super::limits;
-use crate::containerizer::{LaunchSpec, Nesting};
 use crate::executor::settings::{LaunchSettings, Overhead};
-use crate::{image_volumes, names};
+use crate::image_volumes;
 
 /// What the containerizer needs to know to start a task: a command by itself, or one in the container of
 /// a default executor.

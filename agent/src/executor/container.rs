@@ -2,6 +2,9 @@
 
 use meros_agent_base::host::Host;
 use meros_agent_base::sandbox::volumes::VolumeLink;
+use meros_agent_containers::additions::{AddedFile, Mount};
+use meros_agent_containers::containerizer::lay_out;
+use meros_agent_containers::names;
 use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_plugin_api::container_runtime::{ContainerLaunch, PersistentVolume, VolumeKind};
 use meros_proto::ids::TaskId;
@@ -10,10 +13,7 @@ use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
 use super::{command, environment, launch};
-use crate::additions::{AddedFile, Mount};
-use crate::containerizer::lay_out;
 use crate::executor::settings::LaunchSettings;
-use crate::names;
 
 /// Makes a task's sandbox, and describes its container. Blocks on the disk and on the name service.
 ///

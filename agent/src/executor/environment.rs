@@ -4,12 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use meros_agent_base::host::Host;
+use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_core::effect::Launch;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId};
 use meros_proto::resources::Resources;
 use meros_proto::{spans, v1};
 
-use crate::containerizer::LaunchSpec;
 use crate::executor::settings::LaunchSettings;
 
 /// Where commands are looked for when nothing else is said, as Mesos's agents have it.

@@ -9,6 +9,8 @@ use std::{fs, io};
 use meros_agent_base::host::Host;
 use meros_agent_base::sandbox::access::{TaskAccess, Way};
 use meros_agent_base::sandbox::{paths, volumes};
+use meros_agent_containers::containerizer::{LaunchSpec, Nesting, Privileges};
+use meros_agent_containers::names;
 use meros_agent_core::effect::{LaunchExecutor, UpdateExecutor};
 use meros_agent_core::executors::Kind;
 use meros_agent_core::task::TaskSpec;
@@ -20,9 +22,7 @@ use meros_proto::{spans, v1};
 
 use super::environment::{self, LaunchContext};
 use super::limits;
-use crate::containerizer::{LaunchSpec, Nesting, Privileges};
 use crate::executor::settings::LaunchSettings;
-use crate::names;
 
 /// The longest wait between two attempts of an executor to reach its agent again.
 const SUBSCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);

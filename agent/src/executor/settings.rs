@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_containers::additions::AllAdditions;
+use meros_agent_containers::daemon_networks::DaemonNetworks;
 use meros_agent_services::Resolver;
 use meros_proto::resources::Scalar;
 use meros_proto::v1;
 
-use crate::additions::AllAdditions;
-use crate::daemon_networks::DaemonNetworks;
 use crate::image_volumes::ImageVolumes;
 use crate::limits::Limits;
 

@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_base::host::Host;
+use meros_agent_containers::containerizer::{ContainerEvent, Containerizer, Found, WaitStatus};
+use meros_agent_containers::runtimes::Runtimes;
+use meros_agent_containers::task_commands::exec;
+use meros_agent_containers::task_commands::output::{self, Sink};
 use meros_agent_core::Input;
 use meros_agent_core::checks::{Answer, How, Probe, ProbeId};
 use meros_agent_core::exit::Exit;
@@ -19,11 +23,7 @@ use tracing::warn;
 
 use super::command;
 use super::port::Port;
-use crate::containerizer::{ContainerEvent, Containerizer, Found, WaitStatus};
 use crate::executor::settings::LaunchSettings;
-use crate::runtimes::Runtimes;
-use crate::task_commands::exec;
-use crate::task_commands::output::{self, Sink};
 
 /// Sends requests to a [`Checker`]. Clones lead to the same one.
 #[derive(Debug, Clone)]

@@ -4,6 +4,8 @@
 //! writes goes to a [`Sink`]: `stdout` and `stderr` in the sandbox are the task's.
 
 use meros_agent_base::host::Host;
+use meros_agent_containers::containerizer::{LaunchSpec, Nesting};
+use meros_agent_containers::task_commands::output::Sink;
 use meros_agent_core::checks::{How, Probe, Purpose};
 use meros_plugin_api::container_runtime::ExecCommand;
 use meros_proto::containers::RuntimeKind;
@@ -11,10 +13,8 @@ use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 
-use crate::containerizer::{LaunchSpec, Nesting};
 use crate::executor::command::launch_spec;
 use crate::executor::settings::LaunchSettings;
-use crate::task_commands::output::Sink;
 
 /// What the name of each of these containers begins with, and of no other.
 pub(super) const PREFIX: &str = "check-";

@@ -4,13 +4,13 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use meros_agent_containers::containerizer::PortProxy;
+use meros_agent_containers::containerizer::live::LiveContainer;
 use meros_agent_core::checks::Answer;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::http;
-use crate::containerizer::PortProxy;
-use crate::containerizer::live::LiveContainer;
 
 pub(super) struct Port {
     pub(super) address: SocketAddr,

@@ -7,13 +7,13 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 
+use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_core::limits::processes;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 
 use super::state::Limits;
 use super::{consumers, host};
-use crate::containerizer::LaunchSpec;
 
 /// After so many programs have added to a full volume, no other may write to it.
 const PROGRAMS_MAX: usize = 8;

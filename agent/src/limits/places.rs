@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_base::sandbox::{paths, volumes};
+use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::limits::disk::Kind;
 use meros_agent_core::view::View;
 use meros_images::VolumeFolder;
@@ -19,7 +20,6 @@ use super::consumers::{Consumer, namespace_of};
 use super::host;
 use super::state::bytes;
 use crate::image_volumes::ImageVolumes;
-use crate::runtimes::Runtimes;
 use crate::volumes::{StoredVolume, Volumes};
 
 /// A daemon that is slower than this is asked again at the next count.

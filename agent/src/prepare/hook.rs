@@ -3,6 +3,8 @@
 use std::io;
 
 use futures_util::future::BoxFuture;
+use meros_agent_containers::additions::Additions;
+use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_core::executors::ExecutorSpec;
 use meros_agent_core::task::{PLUGIN_LABEL, TaskSpec};
 use meros_plugin_host::protocol::Task;
@@ -11,9 +13,6 @@ use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 use meros_secrets::places::{self, Found, Place};
 use tokio_util::sync::CancellationToken;
-
-use crate::additions::Additions;
-use crate::containerizer::LaunchSpec;
 
 /// A container to prepare.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Prepares what a container needs beside its runtime, before either runtime is asked for it, and releases it.
 //!
 //! Start at [`Preparer`], which takes each container through a list of [`hook`]s. What they return are
-//! [`crate::additions`] to the container's description, so a hook knows no runtime. Unlike isolators, hooks may wait.
+//! [`meros_agent_containers::additions`] to the container's description, so a hook knows no runtime. Unlike isolators, hooks may wait.
 //!
 //! Hooks can be interrupted. The agent records the end of a preparation before it starts the container, so an agent
 //! that crashes in between prepares again and starts nothing twice. What was prepared is released when the

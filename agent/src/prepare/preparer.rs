@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use meros_agent_containers::additions::{Additions, AllAdditions};
 use meros_agent_core::Input;
 use meros_agent_core::input::ContainerEvent;
 use meros_proto::ids::ContainerId;
@@ -15,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::hook::{Hook, Job};
-use crate::additions::{Additions, AllAdditions};
 
 const RELEASE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 

@@ -1,11 +1,11 @@
 //! Fetches a command's URIs into its sandbox. They stay there as long as the sandbox does.
 
 use futures_util::future::BoxFuture;
+use meros_agent_containers::additions::Additions;
+use meros_agent_containers::fetcher::Fetches;
 use tokio_util::sync::CancellationToken;
 
 use super::hook::{Hook, Job};
-use crate::additions::Additions;
-use crate::fetcher::Fetches;
 
 impl Hook for Fetches {
     fn prepare<'a>(

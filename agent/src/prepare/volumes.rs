@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use meros_agent_containers::additions::Additions;
 use meros_proto::ids::ContainerId;
 use tokio_util::sync::CancellationToken;
 
 use super::hook::{Hook, Job};
-use crate::additions::Additions;
 use crate::volumes::Volumes;
 
 impl Hook for Arc<Volumes> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use meros_agent_base::host::Host;
 use meros_agent_base::work_dir::{GATE, NETWORK};
+use meros_agent_containers::containerizer::Privileges;
+use meros_agent_containers::daemon_networks::DaemonNetworks;
 use meros_agent_members::{JOURNAL, Opened, SharedNetworks};
 use meros_agent_services::{FallbackSettings, MemberNames};
 
 use super::publish_address;
 use crate::config::{Config, OnShutdown, Recover};
-use crate::containerizer::Privileges;
-use crate::daemon_networks::DaemonNetworks;
 use crate::error::RunError;
 
 /// What the agent has to run, and the way to it. One that uses another agent's part has only the way.

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use meros_agent_base::host::Host;
 use meros_agent_base::random;
 use meros_agent_base::sandbox::volumes;
+use meros_agent_containers::containerizer::{self, Containerizer, Privileges};
 use meros_agent_core::input::Found;
 use meros_agent_core::record::Record;
 use meros_agent_core::{Agent, Input};
@@ -17,7 +18,6 @@ use meros_proto::versions::{RUNTIME_FEATURE_CHARS_MAX, RUNTIME_PREFIX};
 
 use super::runs_images;
 use crate::config::{Config, Recover};
-use crate::containerizer::{self, Containerizer, Privileges};
 use crate::dispatch::Expected;
 use crate::error::RunError;
 use crate::{effects, health};

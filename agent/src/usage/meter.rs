@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use meros_agent_containers::containerizer::Containerizer;
+use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::view::{TaskView, View};
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
@@ -16,9 +18,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::{host, working_set};
-use crate::containerizer::Containerizer;
 use crate::limits::Limits;
-use crate::runtimes::Runtimes;
 
 /// How long other runtimes have for all their containers.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(5);

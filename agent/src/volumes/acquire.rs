@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use meros_agent_containers::additions::Mount;
+use meros_agent_containers::containerizer::LaunchSpec;
 use meros_images::Seed;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
@@ -16,8 +18,6 @@ use super::folder::{Name, Record};
 use super::owners::{self, Shift};
 use super::state::{Opened, Slot, Volumes};
 use super::writers::writer_of;
-use crate::additions::Mount;
-use crate::containerizer::LaunchSpec;
 
 /// One of a container's volumes.
 pub(super) struct Wish {

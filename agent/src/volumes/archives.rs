@@ -6,6 +6,8 @@ use std::io::{self, BufWriter, Read};
 use std::path::Path;
 use std::sync::Arc;
 
+use meros_agent_containers::fetcher::rights;
+use meros_agent_containers::transfer::{self, PIECE_BYTES, Writer};
 use meros_archive::{pack_exactly, unpack_exactly};
 use meros_images::{Seed, owner};
 use meros_plugin_api::container_runtime::{Output, Session};
@@ -15,8 +17,6 @@ use meros_volumes::Reference;
 use super::folder::{Folder, Name};
 use super::own_use::Purpose;
 use super::state::Volumes;
-use crate::fetcher::rights;
-use crate::transfer::{self, PIECE_BYTES, Writer};
 
 const HAS_DATA: &str = "it has data already: import into a new volume";
 

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
+use meros_agent_containers::additions::Mount;
 use meros_images::tree;
 use meros_proto::ids::ContainerId;
 use meros_runtime::sync::lock;
@@ -23,8 +24,6 @@ use meros_runtime::{private, whole_file};
 use meros_volume_link as link;
 use meros_volumes::Volume;
 use serde::{Deserialize, Serialize};
-
-use crate::additions::Mount;
 
 const RECORD: &str = "volume.json";
 const RETIRED_RECORD: &str = "moved.json";

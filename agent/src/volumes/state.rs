@@ -5,6 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 
+use meros_agent_containers::additions::Mount;
+use meros_agent_containers::runtimes::Runtimes;
 use meros_images::Seed;
 use meros_proto::ids::ContainerId;
 use meros_runtime::sync::lock;
@@ -12,9 +14,7 @@ use tokio::sync::{Notify, OwnedMutexGuard, SetOnce};
 
 use super::folder::{Folder, Name, Record};
 use super::leader::{Leader, Session};
-use crate::additions::Mount;
 use crate::limits::{Arrival, Limits};
-use crate::runtimes::Runtimes;
 
 #[derive(Debug)]
 pub(crate) struct Volumes {

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use meros_agent_containers::additions::Mount;
+use meros_agent_containers::containerizer::LaunchSpec;
 use meros_images::owner;
 use meros_proto::ids::ContainerId;
 use meros_proto::labels::APP;
@@ -24,8 +26,6 @@ use super::databases::find_database;
 use super::folder::Name;
 use super::leader::name_of;
 use super::state::Volumes;
-use crate::additions::Mount;
-use crate::containerizer::LaunchSpec;
 
 /// A framework may hear of a writer's end, and launch its successor, before that writer is released.
 const RELEASE_WAIT: Duration = Duration::from_secs(2);

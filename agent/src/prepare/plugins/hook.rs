@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use meros_agent_containers::additions::{AddedFile, Additions, Text};
 use meros_agent_core::task::PLUGIN_LABEL;
 use meros_plugin_host::protocol::{PrepareResponse, Task};
 use meros_plugin_host::{Host, Plugin};
@@ -19,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::records::{Record, Records};
-use crate::additions::{AddedFile, Additions, Text};
 use crate::prepare::hook::{Hook, Job};
 
 /// A plugin that has yet to release so many tasks gets no new ones.

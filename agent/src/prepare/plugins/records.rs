@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use meros_agent_containers::additions::Text;
 use meros_plugin_host::protocol::Task;
 use meros_proto::ids::ContainerId;
 use meros_runtime::{private, whole_file};
 use serde::{Deserialize, Serialize};
-
-use crate::additions::Text;
 
 #[derive(Debug, Clone)]
 pub(super) struct Records(pub(super) PathBuf);

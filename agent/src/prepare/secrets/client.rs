@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use meros_agent_containers::additions::SecretId;
 use meros_proto::link::{SecretAnswer, SecretRequest};
 use meros_runtime::sync::lock;
 use tokio::sync::{OnceCell, Semaphore, oneshot};
 
-use crate::additions::SecretId;
 use crate::link::{LinkHandle, Order};
 
 /// Tasks that start within this time of each other share a request.

@@ -7,13 +7,12 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use meros_agent_containers::additions::{SecretId, Text};
 use meros_images::owner;
 use meros_proto::ids::ContainerId;
 use meros_runtime::private;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
-
-use crate::additions::{SecretId, Text};
 
 const STATE: &str = "state-v1.json";
 const TMPFS_MAGIC: u32 = 0x0102_1994;

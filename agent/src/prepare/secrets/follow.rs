@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_agent_containers::containerizer::Containerizer;
+use meros_agent_containers::runtimes::Runtimes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_secrets::split_grant;
@@ -11,8 +13,6 @@ use tracing::{info, warn};
 
 use super::client::SecretClient;
 use super::folder::{self, Followed};
-use crate::containerizer::Containerizer;
-use crate::runtimes::Runtimes;
 
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 

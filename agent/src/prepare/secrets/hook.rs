@@ -8,6 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use meros_agent_containers::additions::{AddedFile, Additions, SecretId, Text};
+use meros_agent_containers::containerizer::{Containerizer, LaunchSpec};
+use meros_agent_containers::runtimes::Runtimes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
@@ -19,10 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::client::SecretClient;
 use super::folder::{Access, Folder, Followed, State};
 use super::follow::Follower;
-use crate::additions::{AddedFile, Additions, SecretId, Text};
-use crate::containerizer::{Containerizer, LaunchSpec};
 use crate::prepare::hook::{Hook, Job, Target};
-use crate::runtimes::Runtimes;
 
 /// The kernel's limit for `NAME=VALUE`.
 const VARIABLE_BYTES_MAX: usize = 128 << 10;

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use meros_agent_containers::task_commands::exec::{answer_of_session, not_started, within};
 use meros_agent_core::checks::Answer;
 use meros_plugin_api::container_runtime::{ExecCommand, Session};
 use meros_proto::ids::ContainerId;
@@ -17,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedMutexGuard;
 use tracing::warn;
 
-use crate::task_commands::exec::{answer_of_session, not_started, within};
 use crate::volumes::folder::Name;
 use crate::volumes::state::{Slot, Volumes};
 

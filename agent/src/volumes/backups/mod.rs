@@ -16,14 +16,15 @@ mod size;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use meros_agent_containers::containerizer::Privileges;
 use meros_restic::{Found, Order, Policy, Restic, Work};
 use meros_runtime::tls::token::Digest;
 use meros_volumes::{Home, Reference};
 use serde_json::{Value, json};
 
-pub(crate) use self::commands::{Exec, Tasks};
 use super::state::Volumes;
-use crate::containerizer::Privileges;
+
+pub(crate) use self::commands::{Exec, Tasks};
 
 impl Volumes {
     /// The caller may act as root of this host. Dropping it ends the work.

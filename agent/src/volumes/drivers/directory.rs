@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use meros_agent_containers::runtimes::Runtimes;
 use meros_images::Seed;
 use meros_plugin_api::daemon_volumes::{DaemonVolume, DaemonVolumes};
 use meros_proto::containers::RuntimeKind;
 
 use super::{Creation, Driver, Opened, Scope, Step};
-use crate::runtimes::Runtimes;
 use crate::volumes::folder::{Folder, Record};
 
 const LOST: &str = "its data is missing on this agent";

@@ -12,6 +12,8 @@ use futures_util::StreamExt;
 use http::{Request, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, Limited, StreamBody};
+use meros_agent_containers::fetcher::rights;
+use meros_agent_containers::transfer::{Reader, Writer};
 use meros_archive::changes::{Sender, is_broken};
 use meros_images::Seed;
 use meros_proto::ids::AgentId;
@@ -26,8 +28,6 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::info;
 
 use super::exchange::{MOVE_MEDIA_TYPE, PIECES_QUEUED, TICKET_HEADER, open_tree};
-use crate::fetcher::rights;
-use crate::transfer::{Reader, Writer};
 use crate::volumes::folder::{Folder, Record};
 use crate::volumes::leader::name_of;
 use crate::volumes::state::Volumes;

@@ -7,6 +7,8 @@ use std::{fs, io};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use meros_agent_containers::fetcher::rights;
+use meros_agent_containers::transfer::{PIECE_BYTES, Reader, Writer};
 use meros_archive::changes::{is_broken, receive};
 use meros_proto::recordio;
 use meros_runtime::private;
@@ -17,8 +19,6 @@ use tokio::time::sleep;
 use tracing::info;
 
 use super::exchange::{HEARTBEAT_INTERVAL, PIECES_QUEUED, open_tree};
-use crate::fetcher::rights;
-use crate::transfer::{PIECE_BYTES, Reader, Writer};
 use crate::volumes::folder::Record;
 use crate::volumes::state::Volumes;
 
