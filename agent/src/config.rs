@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use meros_agent_base::flag_value::{bad, span, value_or_file};
 use meros_agent_containers::additions::AllAdditions;
+use meros_agent_storage::image_volumes::ImageVolumes;
+use meros_agent_storage::limits::Limits;
 use meros_proto::attributes::Attributes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::required::Required;
@@ -20,8 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::executor::settings::LaunchSettings;
 use crate::flags::Flags;
-use crate::image_volumes::ImageVolumes;
-use crate::limits::Limits;
 use crate::simulation::terms::Simulation;
 
 pub use meros_agent_services::Resolver;

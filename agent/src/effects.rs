@@ -12,6 +12,7 @@ use meros_agent_core::executors::Kind;
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Found, Overrun, Room};
 use meros_agent_members::Networks;
+use meros_agent_storage::image_volumes::ImageVolumes;
 use meros_plugin_api::authn::SecretGenerator;
 use meros_proto::ids::ContainerId;
 use meros_proto::resources::Resource;
@@ -25,7 +26,6 @@ use crate::executor::settings::LaunchSettings;
 use crate::executor::streams::Streams;
 use crate::executor::{command, launch};
 use crate::health::CheckerHandle;
-use crate::image_volumes::ImageVolumes;
 use crate::link::{LinkHandle, Order};
 use crate::prepare::{Job, Preparations};
 

@@ -54,7 +54,7 @@ impl Inventory {
             }
         }
         let has_networks = work_dir.join(work_dir::NETWORK).exists();
-        let named_volumes = crate::volumes::kept_in(work_dir.join(work_dir::VOLUMES));
+        let named_volumes = meros_agent_storage::volumes::kept_in(work_dir.join(work_dir::VOLUMES));
         Ok(Self { tasks: live.len(), has_networks, named_volumes, ..inventory })
     }
 }

@@ -1,43 +1,33 @@
 //! The agent role: starts tasks on this host, isolates them, and reports what becomes of them.
 //!
-//! What is decided is in the crate `meros-agent-core`; here it is carried out. Read in this order:
-//! [`flags`] and [`config`] say what an agent is run with, [`run`](mod@run) puts the parts together,
-//! the link carries the talk with the master, [`containerizer`] and [`launcher`] turn a command into
-//! processes, `dispatch` has containers started by others such as Docker, [`sandbox`] is where those leave their output, the API shows all of it. [`simulate`] runs
-//! many agents at once that only pretend to start anything.
+//! `meros-agent-core` decides, and this crate connects it to the master, the API and the features' crates. Read in
+//! this order: [`flags`] and [`config`] say what an agent is run with, [`run`](mod@run) puts the parts together, the
+//! `link` leads to the master, `prepare` gets what a container needs, and `dispatch` chooses its runtime.
+//! [`simulate`] runs many agents at once that only pretend to start anything.
 
-pub mod config;
-pub mod flags;
-
-pub mod error;
-pub mod run;
-
+mod api;
+mod api_containers;
 mod background;
+pub mod config;
 mod describe;
+mod dispatch;
 mod effects;
+pub mod error;
+mod executor;
+mod fetch_ahead;
+pub mod flags;
+mod health;
 mod inventory;
 mod link;
 mod log;
-mod reconfigure;
-
-mod api_containers;
-mod dispatch;
-mod image_volumes;
-mod limits;
-mod usage;
-mod volumes;
-
-mod executor;
-mod fetch_ahead;
-mod health;
 mod oversubscription;
 mod prepare;
+mod reconfigure;
 pub mod resources;
-
+pub mod run;
 pub mod simulate;
 mod simulation;
-
-mod api;
+mod usage;
 
 #[cfg(test)]
 #[path = "../tests/agent/small_disk.rs"]

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_agent_storage::volumes::backups::{Exec, Tasks};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::ContainerId;
@@ -14,7 +15,6 @@ use super::answer::{invalid, lacks};
 use super::target::Target;
 use super::transfers::ROOT;
 use super::{Answer, Api, Request};
-use crate::volumes::backups::{Exec, Tasks};
 
 impl Api {
     pub(super) async fn backup(&self, request: &Request) -> Result<Answer, Answer> {

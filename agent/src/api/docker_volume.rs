@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use http::{Method, StatusCode};
+use meros_agent_storage::volumes::granted_namespace;
 use meros_images::Digest;
 use meros_plugin_api::authz::{Action, Object};
 use meros_runtime::http::media;
@@ -16,7 +17,6 @@ use serde_json::json;
 use super::answer::{invalid, lacks};
 use super::transfers::required;
 use super::{Answer, Api, Request};
-use crate::volumes::granted_namespace;
 
 const NAMESPACE: &str = "default";
 

@@ -47,6 +47,7 @@ use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::Input;
 use meros_agent_core::input::Reply;
 use meros_agent_core::view::View;
+use meros_agent_storage::volumes::Volumes;
 use meros_plugin_api::authn::Realm;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -56,7 +57,6 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::executor::streams::Streams;
-use crate::volumes::Volumes;
 use tokenless::Tokenless;
 use viewer::Viewer;
 

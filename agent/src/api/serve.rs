@@ -6,6 +6,7 @@ use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream};
 use http::{HeaderMap, Method, StatusCode};
+use meros_agent_storage::volumes::MOVE_MEDIA_TYPE;
 use meros_proto::caller::Caller;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::http::{BodyError, Query, accepts_gzip, read_body};
@@ -19,7 +20,6 @@ use super::answer::Answer;
 use super::session_input::Records;
 use super::sessions::RECORDIO;
 use super::{Api, Request, plain};
-use crate::volumes::MOVE_MEDIA_TYPE;
 
 /// What answers requests: one agent, or the herd that it belongs to.
 pub(crate) trait Answers: Send + Sync + 'static {

@@ -4,13 +4,13 @@ use std::future::ready;
 
 use futures_util::StreamExt;
 use http::{Method, StatusCode};
+use meros_agent_storage::volumes::{MOVE_MEDIA_TYPE, TICKET_HEADER};
 use meros_volume_link::{Ticket, Volume};
 
 use super::answer::invalid;
 use super::sessions::RECORDIO;
 use super::transfers::required;
 use super::{Answer, Api, Request};
-use crate::volumes::{MOVE_MEDIA_TYPE, TICKET_HEADER};
 
 impl Api {
     pub(super) async fn receive_volume(&self, request: &Request) -> Result<Answer, Answer> {

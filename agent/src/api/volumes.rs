@@ -3,6 +3,7 @@
 //! The caller needs the rights to change the volume, and to run a command as root in a task of its namespace.
 
 use http::StatusCode;
+use meros_agent_storage::volumes::{Way, granted_namespace};
 use meros_plugin_api::authz::{Action, Object};
 use meros_volumes::Reference;
 use tracing::info;
@@ -11,7 +12,6 @@ use super::answer::{invalid, lacks};
 use super::sessions::output_encoding;
 use super::transfers::{ROOT, required, session_id};
 use super::{Answer, Api, Request};
-use crate::volumes::{Way, granted_namespace};
 
 /// Stands for a container in the ids of these sessions.
 const PARENT: &str = "volumes";

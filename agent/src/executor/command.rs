@@ -10,6 +10,7 @@ use meros_agent_containers::containerizer::{LaunchSpec, Nesting};
 use meros_agent_containers::names;
 use meros_agent_core::effect::Launch;
 use meros_agent_members::Applicant;
+use meros_agent_storage::image_volumes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
@@ -17,7 +18,6 @@ use meros_proto::wire::{self, Encoding};
 use super::environment::{self, LaunchContext};
 use super::limits;
 use crate::executor::settings::{LaunchSettings, Overhead};
-use crate::image_volumes;
 
 /// What the containerizer needs to know to start a task: a command by itself, or one in the container of
 /// a default executor.

@@ -9,11 +9,10 @@ use std::time::Duration;
 use meros_agent_containers::additions::AllAdditions;
 use meros_agent_containers::daemon_networks::DaemonNetworks;
 use meros_agent_services::Resolver;
+use meros_agent_storage::image_volumes::ImageVolumes;
+use meros_agent_storage::limits::Limits;
 use meros_proto::resources::Scalar;
 use meros_proto::v1;
-
-use crate::image_volumes::ImageVolumes;
-use crate::limits::Limits;
 
 /// The host's user that owns the sandboxes of confined tasks.
 pub(crate) const CONFINED_USER: &str = "nobody";

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use meros_agent_containers::additions::Additions;
+use meros_agent_storage::volumes::Volumes;
 use meros_proto::ids::ContainerId;
 use tokio_util::sync::CancellationToken;
 
 use super::hook::{Hook, Job};
-use crate::volumes::Volumes;
 
 impl Hook for Arc<Volumes> {
     fn prepare<'a>(

@@ -18,6 +18,8 @@ use meros_agent_containers::fetcher::Fetches;
 use meros_agent_core::Input;
 use meros_agent_members::Networks;
 use meros_agent_services::AgentContext;
+use meros_agent_storage::limits::Places;
+use meros_agent_storage::volumes::{Drivers, Volumes};
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::RuntimeHost;
 use meros_plugin_host::Point;
@@ -48,13 +50,11 @@ use crate::executor::settings::LaunchSettings;
 use crate::executor::streams::Streams;
 use crate::fetch_ahead::FetchAhead;
 use crate::health::Checker;
-use crate::limits::Places;
 use crate::link::{Dialling, Link, Masters};
 use crate::log::AgentLog;
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
 use crate::prepare::{Hook, Preparer, TaskPlugins};
 use crate::usage::{self, Meter, Source};
-use crate::volumes::{Drivers, Volumes};
 use crate::{background, describe, oversubscription, reconfigure, simulate};
 
 /// Runs an agent, or a herd of hollow ones, until `shutdown` is cancelled, or it was asked to leave

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::sandbox::{gc, logs};
+use meros_agent_storage::limits::{DiskWatch, Limits, Places, watch_pressure};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::background;
 use crate::config::Config;
-use crate::limits::{DiskWatch, Limits, Places, watch_pressure};
 
 #[derive(Default)]
 pub(super) struct Upkeep {

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use meros_agent_containers::containerizer::Containerizer;
 use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::view::{TaskView, View};
+use meros_agent_storage::limits::Limits;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::task_state::is_terminal;
@@ -18,7 +19,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::{host, working_set};
-use crate::limits::Limits;
 
 /// How long other runtimes have for all their containers.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::registration::{LeaderStream, Registration, follow};
 use meros_agent_base::sandbox::look;
+use meros_agent_storage::limits::Limits;
 use meros_runtime::backoff::Backoff;
 use meros_usage_link::sampling_client::SamplingClient;
 use meros_usage_link::{AgentSamples, SamplingSettings};
@@ -17,7 +18,6 @@ use tonic::{Code, Status};
 use tracing::debug;
 
 use super::{Meter, simulated};
-use crate::limits::Limits;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_secs(1);

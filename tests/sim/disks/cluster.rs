@@ -1,4 +1,4 @@
-//! The masters and the agents, as in `master/volumes/src` and `agent/src/volumes`.
+//! The masters and the agents, as in `master/volumes/src` and `agent/storage/src/volumes`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! An agent's steps, as in `agent/src/volumes`: claim, create, confirm, mount; release, evict, delete.
+//! An agent's steps, as in `agent/storage/src/volumes`: claim, create, confirm, mount; release, evict, delete.
 
 use std::collections::BTreeMap;
 

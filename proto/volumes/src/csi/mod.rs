@@ -1,7 +1,7 @@
 //! Volumes of CSI drivers: their [`Options`], what the masters keep of them ([`State`]), and which agents can have
 //! them ([`Need`]).
 //!
-//! Agents make all calls, also to the controller (`agent/src/volumes/drivers/csi`). The status records a
+//! Agents make all calls, also to the controller (`agent/storage/src/volumes/drivers/csi`). The status records a
 //! creation or a node before the call, and a claim is released only after its node is unpublished. So a node
 //! without a claim is a removed agent's, and the next claimant unpublishes it. The leader gives each expansion and
 //! deletion to one agent with the driver (`master/volumes/src/csi`). Placement reads the entries `csi=` of agents'

@@ -1,0 +1,176 @@
+//! What the parts of this module share: the leader's policy, the last count, and what was found.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::work_dir;
+use meros_agent_core::Input;
+use meros_agent_core::limits::Eviction;
+use meros_proto::ids::ContainerId;
+use meros_runtime::sync::lock;
+use meros_usage_link::{Finding, Policy, VolumeSample};
+use tracing::{info, warn};
+
+use super::admission::Gates;
+use super::consumers::Consumer;
+
+/// Between two looks at the host while limits are enforced. A look reads a few small files of the kernel.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long `meros status` shows an eviction.
+const FINDING_KEPT: Duration = Duration::from_secs(600);
+const FINDINGS_MAX: usize = 32;
+pub(super) const MIB: f64 = 1_048_576.0;
+
+/// Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Limits(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) policy: Arc<Policy>,
+    /// This file exists while the policy enforces, so that a restarted agent knows that before it has a master.
+    marker: Option<PathBuf>,
+    /// The leader's orders that have yet to be carried out.
+    pub(super) orders: Vec<meros_usage_link::Eviction>,
+    pub(super) counted: Arc<Counted>,
+    /// A container is missing in the last count.
+    pub(super) wants_count: bool,
+    /// By app, or else by task.
+    pub(super) findings: BTreeMap<String, (Instant, Finding)>,
+    pub(super) gates: Gates,
+}
+
+/// The sums of a count of the disk.
+#[derive(Debug, Default)]
+pub(super) struct Counted {
+    /// The bytes of each outermost container, without volumes.
+    pub(super) containers: HashMap<ContainerId, u64>,
+    pub(super) namespaces: BTreeMap<String, u64>,
+    pub(super) volumes: Vec<VolumeSample>,
+    /// The largest directory of each disk that is short.
+    pub(super) shortages: Vec<Finding>,
+}
+
+impl Limits {
+    /// Reads whether the last agent has enforced limits. Blocks.
+    pub fn recover(&self, work_dir: &Path) {
+        let (marker, mut state) = (work_dir.join(work_dir::ENFORCES_QUOTAS), self.lock());
+        state.policy = Arc::new(Policy { enforce: marker.exists(), ..Policy::default() });
+        state.marker = Some(marker);
+    }
+
+    /// Takes the leader's next policy.
+    pub fn follow(&self, mut policy: Policy) {
+        let mut state = self.lock();
+        let (enforces, has_changed) = (policy.enforce, policy.enforce != state.policy.enforce);
+        state.orders = std::mem::take(&mut policy.evictions);
+        state.policy = Arc::new(policy);
+        let Some(marker) = state.marker.clone().filter(|_| has_changed) else { return };
+        drop(state);
+        info!(enforces, "the enforcement of quotas has changed");
+        match if enforces { fs::write(&marker, "") } else { fs::remove_file(&marker) } {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                warn!(%error, "could not record whether quotas are enforced");
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets what namespaces use on other hosts, since no leader will say when that shrinks.
+    pub fn lose_leader(&self) {
+        for namespace in Arc::make_mut(&mut self.lock().policy).namespaces.values_mut() {
+            (namespace.disk_elsewhere_mib, namespace.memory_elsewhere_mib) = (0.0, 0.0);
+        }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        lock(&self.0)
+    }
+
+    pub(super) fn policy(&self) -> Arc<Policy> {
+        Arc::clone(&self.lock().policy)
+    }
+
+    /// Waits until the next look at the host. An agent that only warns needs no haste.
+    pub(super) async fn pause(&self, interval: Duration) {
+        let most = if self.policy().enforce { LOOK_INTERVAL } else { 8 * LOOK_INTERVAL };
+        tokio::time::sleep(interval.min(most)).await;
+    }
+
+    /// Ends a container if limits are enforced, and notes the finding in any case. `is_pressure`: other tasks of the
+    /// host are in danger.
+    pub(super) async fn evict(
+        &self,
+        core: &Mailbox,
+        consumer: &Consumer,
+        eviction: Eviction,
+        is_pressure: bool,
+    ) {
+        let is_evicted = self.policy().enforce;
+        let finding = Finding {
+            namespace: consumer.namespace.clone().unwrap_or_default(),
+            subject: consumer.title.clone(),
+            detail: eviction.detail.clone(),
+            is_evicted,
+            is_pressure,
+        };
+        self.lock().note(finding);
+        if is_evicted {
+            // It fails when the agent stops.
+            let _ = core.send(Input::OverLimit(consumer.container.clone(), eviction)).await;
+        }
+    }
+}
+
+impl State {
+    pub(super) fn note(&mut self, finding: Finding) {
+        self.findings.insert(finding.subject.clone(), (Instant::now(), finding));
+        if self.findings.len() > FINDINGS_MAX {
+            let oldest = self.findings.values().map(|it| it.0).min();
+            self.findings.retain(|_, it| Some(it.0) != oldest);
+        }
+    }
+
+    pub(super) fn recent_findings(&mut self) -> Vec<Finding> {
+        let enforces = self.policy.enforce;
+        self.findings.retain(|_, (at, finding)| {
+            at.elapsed() < FINDING_KEPT && (finding.is_evicted || !enforces)
+        });
+        self.findings.values().map(|it| it.1.clone()).collect()
+    }
+}
+
+/// Rounded up, for messages.
+pub(super) fn mib(bytes: u64) -> u64 {
+    bytes.div_ceil(1 << 20)
+}
+
+/// A cast of a float saturates.
+pub(super) fn bytes(mib: f64) -> u64 {
+    (mib * MIB) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_agent_enforces_before_it_has_a_master() {
+        let work_dir = tempfile::tempdir().expect("a temporary directory");
+        let restarted = |work_dir: &Path| {
+            let limits = Limits::default();
+            limits.recover(work_dir);
+            limits
+        };
+        for enforce in [true, false] {
+            restarted(work_dir.path()).follow(Policy { enforce, ..Policy::default() });
+            assert_eq!(restarted(work_dir.path()).policy().enforce, enforce);
+        }
+        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/formats/0.4.0");
+        assert!(restarted(&sample).policy().enforce);
+    }
+}

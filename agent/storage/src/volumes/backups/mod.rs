@@ -1,0 +1,70 @@
+//! This host's part of backups: it [`save`]s a volume under a claim, between two [`commands`] in its tasks, and
+//! [`restore`]s one under a new id. The leader orders each.
+//!
+//! | path in the folder of volumes | contents |
+//! | --- | --- |
+//! | `backups/cache` | restic's |
+//! | `backups/after/NAMESPACE.NAME` | a command that is owed to quiesced tasks, also by the next agent |
+//! | `backups/restores/RUN/ID` | an unfinished restore, or the scratch volume of a verification. Each start of the agent has another `RUN` |
+
+mod commands;
+mod holes;
+mod restore;
+mod save;
+mod size;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use meros_agent_containers::containerizer::Privileges;
+use meros_restic::{Found, Order, Policy, Restic, Work};
+use meros_runtime::tls::token::Digest;
+use meros_volumes::{Home, Reference};
+use serde_json::{Value, json};
+
+use super::state::Volumes;
+
+pub use self::commands::{Exec, Tasks};
+
+impl Volumes {
+    /// The caller may act as root of this host. Dropping it ends the work.
+    pub async fn work_on_backup(
+        self: &Arc<Self>,
+        Order { repository, work }: Order,
+        hostname: &str,
+        tasks: &impl Tasks,
+    ) -> Result<Value, String> {
+        let mut restic = Restic::new(repository, &self.of_backups("cache")).await?;
+        if let Some(ids) = Privileges::get().subordinate_ids() {
+            restic = restic.through(ids.entering_command());
+        }
+        self.make_key().await?;
+        Ok(match work {
+            Work::Save { volume, grant, is_confined, backup, policy } => {
+                let reference = Reference::parse(&volume, [("grant", &*grant)])?;
+                let policy = policy
+                    .unwrap_or_else(|| Policy { keep: backup.keep.clone(), ..Policy::default() });
+                json!(self.save(restic, reference, is_confined, *backup, policy, tasks).await?)
+            }
+            Work::Check => restic.check().await.map(|()| Value::Null)?,
+            Work::TryRestore { volume } => json!(self.try_restore(&restic, &volume).await?),
+            Work::List => {
+                let disk = Digest::of(self.key.wait().await).to_string();
+                let by = Home { hostname: hostname.to_owned(), disk, ..Home::default() };
+                json!(Found { by, snapshots: restic.snapshots().await? })
+            }
+            Work::Restore { snapshot, volume, id } => {
+                self.restore(&restic, &snapshot, volume, id).await.map(|()| Value::Null)?
+            }
+        })
+    }
+
+    /// Ends what an earlier agent has left unfinished.
+    pub async fn recover_backups(&self, tasks: &impl Tasks) {
+        tokio::join!(self.run_owed_commands(tasks), self.sweep_restores());
+    }
+
+    fn of_backups(&self, name: &str) -> PathBuf {
+        self.folder.path.join("backups").join(name)
+    }
+}
