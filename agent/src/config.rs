@@ -235,6 +235,11 @@ impl TryFrom<Flags> for Config {
 }
 
 impl Config {
+    /// The agent only ends what another one has left.
+    pub(crate) fn cleans_up(&self) -> bool {
+        self.recover != Recover::Reconnect
+    }
+
     /// What the host has: what was named, and of `measured` what wasn't.
     ///
     /// # Errors

@@ -29,6 +29,7 @@ mod router;
 mod standby;
 mod start;
 
+pub(crate) use driver::Driver;
 pub(crate) use router::{Expected, Router};
 pub(crate) use standby::Standby;
 pub(crate) use start::start_runtimes;

@@ -1,61 +1,51 @@
 //! The agent from start to end: what is opened, in which order, and closed in the opposite one.
 
+mod built_in;
 mod end;
+mod features;
 mod networks;
 mod recovery;
 mod serving;
+mod trust;
 mod upkeep;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use meros_access::{Audience, Guard, Member, Tokens};
+use meros_access::{Audience, Guard, Member};
 use meros_agent_base::registration::Leader;
 use meros_agent_base::{random, work_dir};
-use meros_agent_containers::containerizer::{Containerizer, ContainerizerConfig, Privileges};
-use meros_agent_containers::fetcher::Fetches;
+use meros_agent_containers::containerizer::{Containerizer, Privileges};
 use meros_agent_core::Input;
-use meros_agent_members::Networks;
 use meros_agent_services::AgentContext;
-use meros_agent_storage::limits::Places;
-use meros_agent_storage::volumes::{Drivers, Volumes};
 use meros_plugin_api::Plugins;
-use meros_plugin_api::container_runtime::RuntimeHost;
-use meros_plugin_host::Point;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
 use meros_runtime::server::Bound;
-use meros_runtime::tls::Party;
-use meros_runtime::tls::accept::{Security, TlsMode};
-use meros_runtime::tls::membership::Membership;
-use meros_runtime::work_dir::WorkDir;
+use meros_runtime::tls::accept::Security;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::info;
 
 use self::end::{End, StopSignals, until_end};
+use self::features::Features;
 use self::serving::Listeners;
 use self::upkeep::Upkeep;
-use crate::api::tokenless::Tokenless;
-use crate::api::{Api, ContainerAccess};
-use crate::api_containers::ApiContainers;
+use crate::api::Api;
 use crate::config::{Config, OnShutdown, Recover};
-use crate::dispatch::{Router, Standby, start_runtimes};
+use crate::dispatch::{Router, Standby};
 use crate::effects::{self, Performer};
 use crate::error::RunError;
 use crate::executor::settings::LaunchSettings;
 use crate::executor::streams::Streams;
 use crate::fetch_ahead::FetchAhead;
 use crate::health::Checker;
-use crate::link::{Dialling, Link, Masters};
-use crate::log::AgentLog;
-use crate::prepare::secrets::{Folder, SecretClient, Secrets};
-use crate::prepare::{Hook, Preparer, TaskPlugins};
-use crate::usage::{self, Meter, Source};
-use crate::{background, describe, oversubscription, reconfigure, simulate};
+use crate::link::{Dialling, Link};
+use crate::prepare::Preparer;
+use crate::prepare::secrets::SecretClient;
+use crate::{background, describe, oversubscription, simulate};
 
 /// Runs an agent, or a herd of hollow ones, until `shutdown` is cancelled, or it was asked to leave
 /// and all its tasks have ended.
@@ -93,41 +83,12 @@ async fn run_role(
     let (listeners, bound) = Listeners::open(&config, socket.as_deref()).await?;
     let host = Arc::new(describe::host(&config, &work_dir, bound.address).await?);
     let recovery_began = std::time::Instant::now();
-    let (mut log, mut records) = AgentLog::open(&work_dir.file(work_dir::LOG))?;
-    let described = work_dir.file(work_dir::DESCRIPTION);
-    // To end what another agent left, this one needn't be like it.
-    let cleans_up = config.recover != Recover::Reconnect;
-    if !cleans_up {
-        reconfigure::admit(config.reconfiguration, &described, &host, &mut log, &mut records)?;
-    }
+    let (log, records) = recovery::open_log(&config, &work_dir, &host)?;
 
-    log.assign_ports(config.resolver.private_ports(), &records);
-
-    let identity = work_dir.file(work_dir::IDENTITY);
-    let join = config.join.as_ref().filter(|_| !cleans_up);
-    let joining = Membership::open(&identity, Party::Agent, join, Vec::new());
+    let joining = trust::join(&config, &work_dir);
     let Some(membership) = shutdown.run_until_cancelled(joining).await else { return Ok(()) };
     let membership = membership?;
-    if config.tls != TlsMode::Off && membership.identity().is_none() && !cleans_up {
-        return Err(meros_agent_base::flag_value::bad(
-            "tls",
-            "the agent has no certificate: it needs --join",
-        )
-        .into());
-    }
-
-    let mut tokenless = Tokenless::default();
-    if config.guard.is_cluster() && plugins.secret_generator.is_none() {
-        let path = work_dir.file(work_dir::EXECUTORS_KEY);
-        let (noted, present) = (work_dir.file(work_dir::TOKENLESS_EXECUTORS), log.present());
-        let mut require_tokens = || {
-            if !path.exists() {
-                Tokenless::note(&noted, &present)?;
-            }
-            Tokens::require(&mut plugins, &path).and_then(|()| Tokenless::read(&noted, &present))
-        };
-        tokenless = require_tokens().map_err(|error| RunError::ExecutorsKey { path, error })?;
-    }
+    let tokenless = trust::require_tokens(&config, &mut plugins, &work_dir, &log)?;
     let (audience, identities) = (Audience::Agent(host.address), membership.identities());
     let guard =
         Guard::open(&plugins, &config.guard, Member { audience, identities, tokens: None })?;
@@ -135,17 +96,13 @@ async fn run_role(
     let (mut core, mut built_in_kinds) = recovery::core(&config, &plugins, &host, records)?;
     standby.survey(&core, &host);
 
-    let file = work_dir.file(work_dir::MASTERS);
-    let masters = match membership.identities().borrow().is_some() {
-        true => Masters::kept_in(config.masters.clone(), file.clone()),
-        false => Masters::new(config.masters.clone()),
-    };
+    let masters = trust::masters(&config, &work_dir, &membership);
     let (opened, networks) = networks::open(&config, &host, bound.address)?;
     let runs_networks = opened.is_some();
     // Before the containerizer, whose bridges need the DNS server.
     let agent = AgentContext {
         address: host.address,
-        publish_address: publish_address(bound.address),
+        publish_address: networks::publish_address(bound.address),
         offered_ports: config.unpublished_ports.clone().unwrap_or_else(|| host.resources.ports()),
         work_dir: work_dir.path().to_owned(),
         checkpoint: work_dir.file(work_dir::ENDPOINTS),
@@ -160,23 +117,16 @@ async fn run_role(
 
     let leader =
         Leader { registration: masters.registration(), identities: membership.identities() };
-    let for_volumes = leader.clone();
     let own = networks.as_ref().map(|it| it.networks.clone());
-    let (containerizer, mut found, events) =
-        Containerizer::start(containers(&config, &work_dir, bound.address, own.clone())).await?;
+    let built_in = built_in::config(&config, &work_dir, bound.address, own.clone());
+    let (containerizer, mut found, events) = Containerizer::start(built_in).await?;
     for factory in standby.needed(&found) {
         core.add_runtime(factory.kind());
         built_in_kinds.retain(|it| *it != factory.kind());
         plugins.container_runtimes.push(factory);
     }
     Standby::note_runtimes(&plugins, &host);
-    // They are about the host, which the agents of `meros dev` share.
-    static NOTICES: std::sync::Once = std::sync::Once::new();
-    NOTICES.call_once(|| {
-        for notice in containerizer.isolation_notices() {
-            warn!("{notice}");
-        }
-    });
+    built_in::warn_of_missing_isolation(&containerizer);
 
     // The core's inbox exists once it runs, and it runs once its effects can be carried out: the
     // link's task gets its way in afterwards.
@@ -197,60 +147,17 @@ async fn run_role(
         &containerizer,
     ));
     let settings = LaunchSettings { networks: networks.clone(), ..config.launch_settings(socket) };
-    let limits = settings.limits.clone();
-    limits.recover(work_dir.path());
     let settings = Arc::new(settings);
-    let agent = RuntimeHost {
-        instance: containerizer.instance().to_owned(),
-        work_dir: work_dir.path().to_owned(),
-        networks: networks.clone().map(|it| it as _),
-    };
-    let factories = &plugins.container_runtimes;
-    let started = start_runtimes(factories, &agent, (&host, &settings), &tell);
-    let (runtimes, drivers) = match started {
-        Ok(started) => started,
-        Err(error) => {
-            containerizer.detach().await;
-            return Err(error);
-        }
-    };
-    let of_volumes = Drivers {
-        runtimes: runtimes.clone(),
-        plugins_dir: config.volume_plugins_dir.clone(),
-        userns_remap: config.containers.userns_remap,
-        csi: meros_csi::Drivers::start(config.plugins_dir.as_ref(), work_dir.path()),
-    };
-    let volumes = match Volumes::open(work_dir.file(work_dir::VOLUMES), of_volumes, limits.clone())
-    {
-        Ok(volumes) => volumes,
-        Err(error) => {
-            containerizer.detach().await;
-            return Err(RunError::Volumes(error));
-        }
-    };
+    let opening = Features::open(&config, &plugins, &host, &settings, &containerizer, &tell);
+    let (features, drivers) = or_detach(opening, &containerizer).await?;
     let streams = Streams::default();
-    let places = (containerizer.clone(), runtimes.clone());
     let (router, expected) =
-        Router::new((Arc::clone(&host), Arc::clone(&settings)), places.clone(), &core);
+        Router::new((Arc::clone(&host), Arc::clone(&settings)), features.places(), &core);
     let (checker, checker_handle) =
-        Checker::new(Arc::clone(&host), Arc::clone(&settings), places.clone(), tell.clone());
-    let fetches = Fetches::new(config.fetcher.clone(), work_dir.path())
-        .in_cluster(config.resolver.clone(), config.services.virtual_ip_range);
-    let folder = Folder::choose(config.secrets_dir.as_deref(), containerizer.instance());
+        Checker::new(Arc::clone(&host), Arc::clone(&settings), features.places(), tell.clone());
     let client = SecretClient::new(link_handle.clone());
     let link = link.asking(Arc::clone(&client));
-    let secrets =
-        Secrets::new(folder, Arc::clone(&client), places.clone(), config.containers.userns_remap);
-    let programs =
-        meros_plugin_host::Host::start(Point::Task, config.plugins_dir.as_ref(), work_dir.path());
-    let steps = TaskPlugins::new(programs.clone(), work_dir.file(work_dir::PLUGIN_TASKS));
-    // Downloads last: a missing secret, volume or plugin spares them.
-    let hooks: Vec<Box<dyn Hook>> = vec![
-        Box::new(secrets),
-        Box::new(Arc::clone(&volumes)),
-        Box::new(steps.clone()),
-        Box::new(fetches.clone()),
-    ];
+    let hooks = features.hooks(&config, Arc::clone(&client));
     let existing = recovery::existing(&found, &expected);
     let (preparer, preparations) =
         Preparer::new(hooks, settings.additions.clone(), |it| existing.contains(it), tell.clone());
@@ -261,30 +168,18 @@ async fn run_role(
         }
         None => opened.map(|it| it.keeping_only(|it| existing.contains(it))),
     };
-    let image_volumes = settings.image_volumes.clone();
-    image_volumes.recover(work_dir.path(), |it| existing.contains(it));
+    settings.image_volumes.recover(work_dir.path(), |it| existing.contains(it));
     drop(existing);
     let link_done = CancellationToken::new();
     let link = link.fetching(FetchAhead::new(
         (work_dir.path(), config.switch_user),
-        fetches.clone(),
-        places,
+        features.fetches.clone(),
+        features.places(),
         client,
         link_handle.clone(),
         link_done.clone(),
     ));
-    let access = ContainerAccess {
-        launched: ApiContainers::recover(
-            work_dir.path(),
-            containerizer.clone(),
-            fetches.clone(),
-            &mut found,
-        ),
-        containerizer: containerizer.clone(),
-        settings: Arc::clone(&settings),
-        userns_remap: config.containers.userns_remap,
-        is_anonymous_allowed: config.anonymous_exec,
-    };
+    let access = features.access(&config, &mut found);
     let mut performer = Performer {
         host: Arc::clone(&host),
         settings,
@@ -301,13 +196,7 @@ async fn run_role(
     let started = Runner::spawn("agent", core, Bounds::default(), log, move |effect| {
         performer.perform(effect);
     });
-    let mut runner = match started {
-        Ok(runner) => runner,
-        Err(error) => {
-            containerizer.detach().await;
-            return Err(RunError::Write(error));
-        }
-    };
+    let mut runner = or_detach(started.map_err(RunError::Write), &containerizer).await?;
     let inbox = runner.inbox();
     tokio::spawn(effects::follow_room(room, inbox.clone()));
     for input in recovery::first_inputs(&host, &containerizer, found, &expected, built_in_kinds) {
@@ -319,7 +208,7 @@ async fn run_role(
         tokio::spawn(driver.run(Arc::clone(&expected)));
     }
 
-    if cleans_up {
+    if config.cleans_up() {
         link_done.cancel();
         let keeps_id = config.recover == Recover::Stop;
         let _ = inbox.send(if keeps_id { Input::StopForHost } else { Input::CleanUp }).await;
@@ -330,47 +219,30 @@ async fn run_role(
         containerizer.clone(),
         checker_handle,
         own,
-        image_volumes.clone(),
+        features.settings.image_volumes.clone(),
         inbox.clone(),
     ));
     let mut upkeep = Upkeep::default();
     upkeep.spawn("health checks", |done| checker.run(done));
-    let csi = Arc::clone(&volumes).serve_csi(inbox.clone().into());
-    upkeep.spawn("CSI", async |done| _ = done.run_until_cancelled(csi).await);
     upkeep.spawn("preparation", |done| preparer.run(done));
-    let tending =
-        Arc::clone(&volumes).run(for_volumes, host.hostname.clone(), inbox.clone().into());
-    upkeep.spawn("volumes", async |done| _ = done.run_until_cancelled(tending).await);
+    let gc_metrics = features.tend(&mut upkeep, &config, &leader, &inbox.clone().into());
     if let Some(opened) = opened {
         upkeep.spawn("networks", |done| opened.run(leader, inbox.clone(), done));
     }
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)
     });
-    let deleting = image_volumes.clone().run(config.gc.delay, runtimes.clone());
-    upkeep.spawn("image volumes", async |done| _ = done.run_until_cancelled(deleting).await);
-    let meter = Meter::new(containerizer.clone(), runtimes.clone(), limits.clone());
-    let samples = Source::Measured(Box::new(meter));
-    let reporting = usage::report(link.registration(), inbox.clone().into(), samples);
-    upkeep.spawn("usage", async |done| _ = done.run_until_cancelled(reporting).await);
-    let places = Places {
-        work_dir: work_dir.path().to_owned(),
-        volumes: Arc::clone(&volumes),
-        image_volumes: image_volumes.clone(),
-        runtimes: runtimes.clone(),
-    };
-    let gc_metrics = upkeep.tend_sandboxes(&config, &limits, places, &inbox.clone().into());
     let link = tokio::spawn(link.run(inbox.clone(), link_done.clone()));
     let api = Api::new(Arc::clone(&host), inbox.clone(), guard, plugins.disabled_endpoints)
         .hearing_over(streams.clone())
         .measuring(containerizer.cgroups(), runner.metrics())
-        .asking(runtimes.clone())
+        .asking(features.runtimes.clone())
         .accessing(access)
         .admitting(tokenless)
         .reporting(gc_metrics, recovery_began.elapsed())
-        .fetching(fetches)
-        .with_plugins(programs)
-        .with_volumes(Arc::clone(&volumes));
+        .fetching(features.fetches.clone())
+        .with_plugins(features.programs.clone())
+        .with_volumes(Arc::clone(&features.volumes));
     let serving = listeners.serve(
         api,
         &host.hostname,
@@ -380,12 +252,14 @@ async fn run_role(
     // Fails when the caller isn't interested.
     let _ = ready.send(bound);
 
-    let given = config.masters.clone();
-    let masters = move || Masters::kept_in(given.clone(), file.clone()).all().cloned().collect();
+    let masters = trust::latest_masters(&config, &work_dir);
     let renewing = tokio::spawn(async move { membership.keep(masters, authority).await });
 
-    let signals =
-        StopSignals { keep: config.on_shutdown == OnShutdown::Keep, shutdown, leave: config.leave };
+    let signals = StopSignals {
+        keep: config.on_shutdown == OnShutdown::Keep,
+        shutdown,
+        leave: config.leave.clone(),
+    };
     let end = until_end(&mut runner, &mut has_stopped, signals).await;
     renewing.abort();
     link_done.cancel();
@@ -397,19 +271,7 @@ async fn run_role(
         End::Kept | End::Stopped(_) => runner.stop().await.map_err(RunError::of_write),
     };
     upkeep.stop().await;
-    runtimes.shut_down(end.containers()).await;
-    if matches!(end, End::Stopped(Ok(()))) && config.recover != Recover::Stop {
-        image_volumes.delete_all(&runtimes).await;
-    }
-    match end {
-        End::Stopped(_) => containerizer.stop().await,
-        End::Kept | End::Failed(_) => containerizer.detach().await,
-    }
-    drop(containerizer);
-    match end {
-        End::Stopped(_) => _ = tokio::join!(steps.stop(), volumes.close_csi()),
-        End::Kept | End::Failed(_) => steps.detach().await,
-    }
+    features.stop(&config, &end).await;
     if let Some(it) = networks.filter(|_| runs_networks) {
         it.networks.clone().close(matches!(end, End::Stopped(_))).await;
     }
@@ -430,42 +292,13 @@ async fn run_role(
     }
 }
 
-fn containers(
-    config: &Config,
-    work_dir: &WorkDir,
-    bound: SocketAddr,
-    networks: Option<Networks>,
-) -> ContainerizerConfig {
-    ContainerizerConfig {
-        launcher_args: config.launcher.args.clone(),
-        recovery_timeout: config.recovery_timeout,
-        cgroups: config.cgroups,
-        cfs_quota: config.cfs_quota,
-        flags: config.containers.clone(),
-        sandbox_directory: config.sandbox_directory.clone().into(),
-        enforce_disk_quota: config.quota.enforced,
-        publish_address: publish_address(bound),
-        resolver: config.resolver.clone(),
-        networks,
-        ..ContainerizerConfig::new(
-            work_dir.path().to_owned(),
-            config.launcher.exe.clone(),
-            name_on_host(bound),
-        )
+/// An agent that can't start leaves its containers running.
+async fn or_detach<T>(
+    outcome: Result<T, RunError>,
+    containerizer: &Containerizer,
+) -> Result<T, RunError> {
+    if outcome.is_err() {
+        containerizer.detach().await;
     }
-}
-
-/// Agents in containers of one host can have the same port and the same paths, and may see each other's processes.
-/// Under one name, each would end the other's tasks as its own leftovers.
-fn name_on_host(bound: SocketAddr) -> String {
-    let network = rustix::fs::stat("/proc/thread-self/ns/net").map_or(0, |it| it.st_ino);
-    format!("agent-{}-{network:x}", bound.port())
-}
-
-/// An agent on loopback is for trying things out, and publishes nothing to other hosts.
-fn publish_address(bound: SocketAddr) -> Ipv4Addr {
-    match bound.ip() {
-        IpAddr::V4(own) if own.is_loopback() => own,
-        _ => Ipv4Addr::UNSPECIFIED,
-    }
+    outcome
 }

@@ -1,6 +1,6 @@
 //! Opens the host's part of the cluster's networks for both runtimes.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use meros_agent_base::host::Host;
@@ -10,7 +10,6 @@ use meros_agent_containers::daemon_networks::DaemonNetworks;
 use meros_agent_members::{JOURNAL, Opened, SharedNetworks};
 use meros_agent_services::{FallbackSettings, MemberNames};
 
-use super::publish_address;
 use crate::config::{Config, OnShutdown, Recover};
 use crate::error::RunError;
 
@@ -46,4 +45,12 @@ pub(super) fn dns_fallback(config: &Config, host: &Host) -> Option<FallbackSetti
         journal: host.work_dir.join(NETWORK).join(JOURNAL),
         lifetime: config.recovery_timeout,
     })
+}
+
+/// An agent on loopback is for trying things out, and publishes nothing to other hosts.
+pub(super) fn publish_address(bound: SocketAddr) -> Ipv4Addr {
+    match bound.ip() {
+        IpAddr::V4(own) if own.is_loopback() => own,
+        _ => Ipv4Addr::UNSPECIFIED,
+    }
 }

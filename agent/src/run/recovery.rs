@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use meros_agent_base::host::Host;
-use meros_agent_base::random;
 use meros_agent_base::sandbox::volumes;
+use meros_agent_base::{random, work_dir};
 use meros_agent_containers::containerizer::{self, Containerizer, Privileges};
 use meros_agent_core::input::Found;
 use meros_agent_core::record::Record;
@@ -15,12 +15,14 @@ use meros_proto::docker_options::architecture_of;
 use meros_proto::ids::ContainerId;
 use meros_proto::root_options::RootOption;
 use meros_proto::versions::{RUNTIME_FEATURE_CHARS_MAX, RUNTIME_PREFIX};
+use meros_runtime::work_dir::WorkDir;
 
 use super::runs_images;
 use crate::config::{Config, Recover};
 use crate::dispatch::Expected;
 use crate::error::RunError;
-use crate::{effects, health};
+use crate::log::AgentLog;
+use crate::{effects, health, reconfigure};
 
 /// Also returns the types of containers that the built-in runtime takes.
 pub(super) fn core(
@@ -135,4 +137,19 @@ pub(super) fn first_inputs(
     // The facts first: the start reports tasks that began meanwhile.
     let start = Input::Start { boot_id: host.boot_id.clone(), found };
     facts.into_iter().chain([start]).chain(capabilities).collect()
+}
+
+pub(super) fn open_log(
+    config: &Config,
+    work_dir: &WorkDir,
+    host: &Host,
+) -> Result<(AgentLog, Vec<Record>), RunError> {
+    let (mut log, mut records) = AgentLog::open(&work_dir.file(work_dir::LOG))?;
+    let described = work_dir.file(work_dir::DESCRIPTION);
+    // To end what another agent left, this one needn't be like it.
+    if !config.cleans_up() {
+        reconfigure::admit(config.reconfiguration, &described, host, &mut log, &mut records)?;
+    }
+    log.assign_ports(config.resolver.private_ports(), &records);
+    Ok((log, records))
 }

@@ -27,6 +27,15 @@ impl Upkeep {
         self.tasks.push((name, tokio::spawn(task(self.done.clone()))));
     }
 
+    /// For a task that may be dropped at any point.
+    pub(super) fn spawn_until_stop(
+        &mut self,
+        name: &'static str,
+        task: impl Future + Send + 'static,
+    ) {
+        self.spawn(name, async |done| _ = done.run_until_cancelled(task).await);
+    }
+
     /// Deletes old sandboxes, rotates output and enforces quotas.
     pub(super) fn tend_sandboxes(
         &mut self,
@@ -53,12 +62,12 @@ impl Upkeep {
             work_dir.to_owned(),
             core.clone(),
         );
-        self.spawn("rotation", async |done| _ = done.run_until_cancelled(rotation).await);
+        self.spawn_until_stop("rotation", rotation);
         let pressure = watch_pressure(limits.clone(), core.clone());
-        self.spawn("pressure", async |done| _ = done.run_until_cancelled(pressure).await);
+        self.spawn_until_stop("pressure", pressure);
         let (limits, settings, core) = (limits.clone(), config.quota.clone(), core.clone());
         let counting = DiskWatch { limits, places, settings, sweep, core }.run();
-        self.spawn("disk usage", async |done| _ = done.run_until_cancelled(counting).await);
+        self.spawn_until_stop("disk usage", counting);
         metrics
     }
 
