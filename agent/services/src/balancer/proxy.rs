@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_services::routes::Protocol;
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
@@ -117,7 +118,9 @@ async fn forward(mut client: TcpStream, backends: Vec<SocketAddr>) -> io::Result
             return tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop);
         }
     }
-    Ok(())
+    // A reset without a FIN would keep the connection tracked for 10 s. The next one from the same port would then
+    // come here too, instead of being translated, and be refused if the agent has ended.
+    client.shutdown().await
 }
 
 async fn serve_udp(socket: Arc<UdpSocket>, mut chooser: Chooser) {
@@ -169,5 +172,24 @@ impl Flow {
             }
         });
         Ok(Self { socket, backend, replies: AbortOnDropHandle::new(replies) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_without_a_backend_is_closed_before_it_is_reset() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        client.write_all(b"question").await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        accepted.peek(&mut [0]).await.unwrap();
+
+        forward(accepted, Vec::new()).await.unwrap();
+        assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
     }
 }
