@@ -171,6 +171,23 @@ async fn routing_survives_restarts_and_a_master_with_an_incomplete_table() {
     lan.stop(&[]).await;
 }
 
+/// A change of the rules has that effect on a packet that is passing them.
+#[tokio::test]
+async fn a_connection_that_matches_nothing_at_first_still_reaches_a_task() {
+    let Some(mut lan) = Lan::start(Plan { agents: 1, ..Plan::default() }).await else { return };
+    let (tasks, address) = deploy_web_with(&lan, check_only_at_start).await;
+    let host = lan.hosts[0].clone();
+    lan.agents[0].role.process.logs("the kernel balances connections").await;
+
+    lan.agents[0].kill().await;
+    host.shell("for chain in incoming own; do nft flush chain ip meros_services_5051 $chain; done");
+    reaches(Some(&host), address, &tasks).await;
+    reaches(None, (host.address, 8_000).into(), &tasks).await;
+    lan.agents[0].start_again(&lan.home).await;
+    lan.agents[0].role.process.logs("the kernel balances connections").await;
+    lan.stop(&[]).await;
+}
+
 #[tokio::test]
 async fn a_failover_loses_no_request_and_changes_go_on() {
     let plan = Plan { agents: 3, has_standbys: true, agent_flags: KILL_DELAY, ..Plan::default() };

@@ -58,3 +58,14 @@ pub const BRIDGED_TTLS: &str = "{ 0-32, 161-192 }";
 pub const ROUTED_TTL: u8 = 224;
 /// What it can be on arrival.
 pub const ROUTED_TTLS: &str = "193-224";
+
+/// Two NAT chains with the same `rules`, at this priority and the next.
+///
+/// A packet that is in a chain while a transaction commits meets the old rules with the new elements, and may match
+/// nothing. The second chain then translates it. Only a connection's first packet passes NAT chains.
+pub fn repeated_nat_chain(name: &str, hook: &str, priority: i32, rules: &str) -> String {
+    let chain = |(suffix, priority): (&str, i32)| {
+        format!("chain {name}{suffix} {{ type nat hook {hook} priority {priority}\n{rules}\n}}\n")
+    };
+    [("", priority), ("_again", priority + 1)].map(chain).concat()
+}

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ipnet::Ipv4Net;
 use meros_agent_network::order::{
-    BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC, UNSERVED,
+    BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC, UNSERVED, repeated_nat_chain,
 };
 use meros_agent_network::{
     Opening, Table, Unanswered, for_containers, forget_udp_flows, release_forwarding, run_nft,
@@ -283,6 +283,9 @@ impl Nftables {
             String::new()
         };
         let for_local = for_containers(self.here.ip(), "goto dispatch");
+        let arriving = format!("ip daddr != {range} goto dispatch\n{for_local}");
+        let incoming = repeated_nat_chain("incoming", "prerouting", BALANCER, &arriving);
+        let own = repeated_nat_chain("own", "output", BALANCER, "jump dispatch");
         // The client's address is kept wherever the replies pass this host anyway.
         // What `br_netfilter` bridges has no input device. `selves` compares its two addresses, which no rule can.
         // What is still virtual after NAT has no backend.
@@ -299,12 +302,8 @@ impl Nftables {
                     {dispatch}
                     ip daddr {range} {mark} dnat to ip daddr map @containers
                 }}
-                chain incoming {{
-                    type nat hook prerouting priority {BALANCER}
-                    ip daddr != {range} goto dispatch
-                    {for_local}
-                }}
-                chain own {{ type nat hook output priority {BALANCER}; jump dispatch; }}
+                {incoming}
+                {own}
                 chain outgoing {{
                     type nat hook postrouting priority {BALANCER_SOURCES}
                     ct mark & {BALANCED} == 0 accept

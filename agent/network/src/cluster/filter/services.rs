@@ -13,7 +13,7 @@ use super::script::{Entry, Item, commands, element};
 use super::skeleton::FORWARD_CHAIN;
 use crate::cluster::ledger::Ledger;
 use crate::cluster::{LINKS, TABLE};
-use crate::order::{SERVICE_ADDRESSES, UNSERVED};
+use crate::order::{SERVICE_ADDRESSES, UNSERVED, repeated_nat_chain};
 
 /// Each address with its service's id as a comment. Only the next agent reads it.
 const IDS: &str = "service_ids";
@@ -92,16 +92,15 @@ impl ServiceTable {
             let unused = format!("ip daddr {range} iifname \"{LINKS}*\"");
             format!("{unused} meta l4proto tcp reject with tcp reset\n{unused} reject")
         });
+        let rule = format!("iifname \"{LINKS}*\" ip daddr vmap @services");
+        let to_services = repeated_nat_chain("to_services", "prerouting", SERVICE_ADDRESSES, &rule);
         // Resolvers give up at once if the port is unreachable. Without an answer they ask the next agent.
         format!(
             "table {TABLE} {{
                 set {IDS} {{ type ipv4_addr; }}
                 map services {{ type ipv4_addr : verdict; }}
                 map backends {{ typeof ip daddr . numgen random mod 2 : ip daddr; }}
-                chain to_services {{
-                    type nat hook prerouting priority {SERVICE_ADDRESSES}
-                    iifname \"{LINKS}*\" ip daddr vmap @services
-                }}
+                {to_services}
                 chain {FORWARD_CHAIN} {{
                     {}
                 }}
