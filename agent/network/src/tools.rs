@@ -1,9 +1,13 @@
 //! The host's programs for packet rules: `nft`, and `conntrack` where it exists.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::fs::File;
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::FileExt;
 use std::process::{Command, Stdio};
+
+use rustix::fs::{MemfdFlags, memfd_create};
 
 /// Runs a script as one transaction.
 ///
@@ -13,24 +17,13 @@ pub fn run_nft(options: &[&str], script: &str) -> io::Result<()> {
     if script.is_empty() {
         return Ok(());
     }
-    let mut command = Command::new("nft");
-    let started = command
-        .args(options)
-        .args(["-f", "-"])
-        .stdin(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn();
-    let mut nft = started.map_err(|error| io::Error::other(format!("run nft: {error}")))?;
-    let mut input = nft.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
-    // It may fill the pipe with errors before it has read a long script.
-    let (written, output) = std::thread::scope(|scope| {
-        let writing = scope.spawn(move || input.write_all(script.as_bytes()));
-        let output = nft.wait_with_output();
-        (writing.join().unwrap_or(Ok(())), output)
-    });
-    let output = output?;
+    // From a pipe, nft would apply the beginning of a long script if this process were killed while writing.
+    let input = File::from(memfd_create("meros-rules", MemfdFlags::CLOEXEC)?);
+    input.write_all_at(script.as_bytes(), 0)?;
+    let output = Command::new("nft").args(options).args(["-f", "-"]).stdin(input).output();
+    let output = output.map_err(|error| io::Error::other(format!("run nft: {error}")))?;
     if output.status.success() {
-        return written;
+        return Ok(());
     }
     let complaint = String::from_utf8_lossy(&output.stderr);
     Err(io::Error::other(format!("nft: {}", complaint.lines().next().unwrap_or_default())))
