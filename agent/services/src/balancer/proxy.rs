@@ -112,15 +112,21 @@ async fn serve_tcp(listener: TcpListener, mut chooser: Chooser) {
 }
 
 async fn forward(mut client: TcpStream, backends: Vec<SocketAddr>) -> io::Result<()> {
+    let exchanged = exchange(&mut client, backends).await;
+    // A reset without a FIN would keep the connection tracked for 10 s. The next one from the same port would then
+    // come here too, instead of being translated, and be refused if the agent has ended.
+    exchanged.and(client.shutdown().await)
+}
+
+/// Uses the first backend that answers.
+async fn exchange(client: &mut TcpStream, backends: Vec<SocketAddr>) -> io::Result<()> {
     for backend in backends {
         if let Ok(Ok(mut server)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
             server.set_nodelay(true)?;
-            return tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop);
+            return tokio::io::copy_bidirectional(client, &mut server).await.map(drop);
         }
     }
-    // A reset without a FIN would keep the connection tracked for 10 s. The next one from the same port would then
-    // come here too, instead of being translated, and be refused if the agent has ended.
-    client.shutdown().await
+    Ok(())
 }
 
 async fn serve_udp(socket: Arc<UdpSocket>, mut chooser: Chooser) {
