@@ -10,7 +10,7 @@ use meros_agent_containers::daemon_networks::DaemonNetworks;
 use meros_agent_members::{JOURNAL, Opened, SharedNetworks};
 use meros_agent_services::{FallbackSettings, MemberNames};
 
-use crate::config::{Config, OnShutdown, Recover};
+use crate::config::{Config, OnShutdown};
 use crate::error::RunError;
 
 /// What the agent has to run, and the way to it. One that uses another agent's part has only the way.
@@ -38,8 +38,7 @@ pub(super) fn open(
 
 /// For an agent with a part in the networks. `None` if its containers end with it.
 pub(super) fn dns_fallback(config: &Config, host: &Host) -> Option<FallbackSettings> {
-    let keeps_tasks =
-        config.on_shutdown == OnShutdown::Keep && config.recover == Recover::Reconnect;
+    let keeps_tasks = config.on_shutdown == OnShutdown::Keep && !config.cleans_up();
     keeps_tasks.then(|| FallbackSettings {
         program: config.launcher.exe.clone(),
         journal: host.work_dir.join(NETWORK).join(JOURNAL),

@@ -18,7 +18,7 @@ use meros_proto::versions::{RUNTIME_FEATURE_CHARS_MAX, RUNTIME_PREFIX};
 use meros_runtime::work_dir::WorkDir;
 
 use super::runs_images;
-use crate::config::{Config, Recover};
+use crate::config::Config;
 use crate::dispatch::Expected;
 use crate::error::RunError;
 use crate::log::AgentLog;
@@ -48,7 +48,7 @@ pub(super) fn core(
         ..meros_agent_core::Config::default()
     };
     let core = Agent::recover(core_config, random::seed(), records);
-    if let Some(made) = core.made_of_too_little().filter(|_| config.recover == Recover::Reconnect) {
+    if let Some(made) = core.made_of_too_little().filter(|_| !config.cleans_up()) {
         return Err(RunError::TooLittle { made: made.clone(), given: host.resources.clone() });
     }
     volumes::settle(&host.work_dir, &core.volumes(), core.destroyed_volumes())
