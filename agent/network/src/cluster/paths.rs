@@ -114,8 +114,12 @@ pub(super) fn split_changed_peers<'a>(
             _ => {}
         }
     }
-    let was_used =
-        |net: Ipv4Net| used_before.iter().any(|it| it.contains(&net) || net.contains(it));
+    // Sorted, and without overlaps.
+    let used_before = Ipv4Net::aggregate(&used_before);
+    let was_used = |net: Ipv4Net| {
+        let lower = used_before.partition_point(|it| it.broadcast() < net.network());
+        used_before.get(lower).is_some_and(|it| it.network() <= net.broadcast())
+    };
     let takes_over =
         |host: &mut &str| peers.get(*host).is_some_and(|it| addresses_of(it).any(was_used));
     others.extend(new.extract_if(.., takes_over));
