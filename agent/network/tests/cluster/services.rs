@@ -42,6 +42,10 @@ fn an_address_leads_to_ready_members_and_udp_clients_follow_it() {
     lab.publish();
     check(clients.iter().map(|[_, udp]| udp).chain(&lab.clients(client, SERVICE, 80)), []);
 
+    // A change of the rules has that effect on a packet that is passing them.
+    lab.hosts[0].namespace.shell("nft flush chain ip meros_network to_services");
+    check(&lab.clients(client, SERVICE, 80), []);
+
     let range = "240.0.0.0/5".parse().unwrap();
     let left = lab.hosts[0].with(|network, _| network.services().take_over(range));
     assert_eq!(left, [(ID, SERVICE)].into());
