@@ -9,7 +9,7 @@ use ipnet::Ipv4Net;
 use nix::libc;
 use serde::{Deserialize, Serialize};
 
-use crate::order::{BRIDGE_SOURCES, FORWARDED, HOST_PORTS, SOURCE_CHECK};
+use crate::order::{BRIDGE_SOURCES, FORWARDED, HOST_PORTS, SOURCE_CHECK, repeated_nat_chain};
 use crate::{Opening, Table, forget_udp_flows, run_nft, turn_forwarding_on};
 
 /// A protocol and a port of the host.
@@ -53,6 +53,9 @@ impl Nat {
             address => format!("ip daddr {address}"),
         };
         let forward = format!("{local} dnat ip to meta l4proto . th dport map @ports");
+        let arriving = format!("ip daddr != 127.0.0.0/8 {forward}");
+        let incoming = repeated_nat_chain("incoming", "prerouting", HOST_PORTS, &arriving);
+        let own = repeated_nat_chain("own", "output", HOST_PORTS, &forward);
         let unasked = if is_routed { "accept" } else { "drop" };
         let skeleton = format!(
             "add table ip {bridge}
@@ -73,8 +76,8 @@ impl Nat {
                     iifname docker0 accept
                     {unasked}
                 }}
-                chain incoming {{ type nat hook prerouting priority {HOST_PORTS}; ip daddr != 127.0.0.0/8 {forward}; }}
-                chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
+                {incoming}
+                {own}
                 chain outgoing {{
                     type nat hook postrouting priority {BRIDGE_SOURCES}
                     ip saddr {subnet} ip daddr != {subnet} oifname != {bridge} masquerade

@@ -54,6 +54,18 @@ fn a_host_port_is_public_but_closed_to_members_that_its_host_has_never_heard_of(
     check(published.iter().chain(&outside), refused.iter().chain(&known).flatten());
 }
 
+/// The replacement of the table has that effect on a packet that is passing it.
+#[test]
+fn a_connection_that_matches_nothing_at_first_still_reaches_its_host_port() {
+    let Some(mut lab) = Lab::new() else { return };
+    lab.add(at(0, 2), "red").ports = host_port();
+    lab.publish();
+    let (host, port) = (&lab.hosts[0].namespace, (lab.hosts[0].address, 31_000));
+
+    host.shell("for chain in incoming own; do nft flush chain ip meros_network $chain; done");
+    check(&[&lab.lan, host].map(|it| Client::new(it, port, false)), []);
+}
+
 #[test]
 fn udp_clients_follow_a_host_port_to_its_next_member() {
     let Some(mut lab) = Lab::new() else { return };

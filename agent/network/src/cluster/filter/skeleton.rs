@@ -23,7 +23,7 @@ use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
 use crate::order::{
     ALLOWED, BALANCED, BRIDGED_TTLS, FORWARDED, HOST_PORTS, LEAVING, MEMBER_SOURCES, MEMBER_TTL,
-    MEMBER_TTLS, OWN_MARK, POLICY, PUBLIC, RELAYED, SOURCE_CHECK, TUNNELLED,
+    MEMBER_TTLS, OWN_MARK, POLICY, PUBLIC, RELAYED, SOURCE_CHECK, TUNNELLED, repeated_nat_chain,
 };
 
 pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
@@ -213,13 +213,15 @@ impl Skeleton<'_> {
         let (address, translate) = (self.address, "dnat ip to meta l4proto . th dport map @ports");
         let forward = format!("{local} {translate}");
         let is_balanced_relay = format!("ct mark & {0} == {0}", RELAYED | BALANCED);
+        let arriving = format!(
+            "ip daddr != 127.0.0.0/8 {forward}
+            iifname \"{TUNNELS}*\" ip daddr {address} {translate}"
+        );
+        let incoming = repeated_nat_chain("incoming", "prerouting", HOST_PORTS, &arriving);
+        let own = repeated_nat_chain("own", "output", HOST_PORTS, &forward);
         format!(
-            "chain incoming {{
-                type nat hook prerouting priority {HOST_PORTS}
-                ip daddr != 127.0.0.0/8 {forward}
-                iifname \"{TUNNELS}*\" ip daddr {address} {translate}
-            }}
-            chain own {{ type nat hook output priority {HOST_PORTS}; {forward}; }}
+            "{incoming}
+            {own}
             chain sent {{
                 type filter hook output priority {OWN_MARK}
                 {untracked}
