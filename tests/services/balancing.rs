@@ -60,6 +60,11 @@ async fn check_frontends(flags: &str) {
     };
     lan.home.write("sick", "all");
     until("a refused connection", fails_at_once).await;
+    until("the published port to refuse", async || match ask((far.address, 8_000).into()) {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
     deployed(&lan.marathon.api, &lan.marathon.api.delete("/v2/apps/shop/web").await).await;
     assert_eq!(fails_at_once().await, Ok(()));
     assert_eq!(ask((far.address, 8_000).into()).unwrap_err().kind(), ErrorKind::ConnectionRefused);

@@ -225,8 +225,8 @@ impl Balancer {
             Host::Agent | Host::Loopback => true,
             _ => self.kernel.is_none() && frontend.port != ANY_PORT,
         };
-        match self.proxies.get(frontend) {
-            Some(proxy) => proxy.set_pool(Arc::clone(&pool)),
+        match self.proxies.get_mut(frontend) {
+            Some(proxy) => proxy.set_pool(Arc::clone(&pool))?,
             None if is_proxied => {
                 let proxy = Proxy::bind(
                     (address, frontend.port).into(),

@@ -9,27 +9,30 @@ use std::time::Duration;
 
 use meros_services::routes::Protocol;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::pool::Pool;
+use super::port::TcpPort;
 
 /// For each frontend. They take the agent's descriptors.
 const CONNECTIONS_MAX: usize = 8_192;
 const FLOWS_MAX: usize = 1_024;
-const BACKLOG: u32 = 1_024;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const ATTEMPTS_MAX: usize = 3;
 /// A UDP flow ends when its backend has sent nothing for this long.
 const FLOW_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Listens until it is dropped. Open connections go on after that.
+/// Holds its port until it is dropped. Open connections go on after that.
 pub(super) struct Proxy {
     pool: watch::Sender<Arc<Pool>>,
-    _listening: AbortOnDropHandle<()>,
+    tcp_port: Option<TcpPort>,
+    connections: Arc<Semaphore>,
+    /// `None` while a TCP port has no backend, so that the checks of a load balancer in front fail.
+    serving: Option<AbortOnDropHandle<()>>,
 }
 
 /// Chooses backends in turn, or by the client's address.
@@ -51,28 +54,42 @@ impl Proxy {
         protocol: Protocol,
         pool: Arc<Pool>,
     ) -> io::Result<Self> {
-        let (pool, current) = watch::channel(pool);
-        let chooser = Chooser { pool: current, turn: 0 };
-        let listening = match protocol {
-            Protocol::Tcp => {
-                let socket = TcpSocket::new_v4()?;
-                socket.set_reuseaddr(true)?;
-                // Accepted sockets inherit it.
-                socket.set_nodelay(true)?;
-                socket.bind(address)?;
-                tokio::spawn(serve_tcp(socket.listen(BACKLOG)?, chooser))
-            }
+        let mut proxy = Self {
+            pool: watch::Sender::new(Arc::clone(&pool)),
+            tcp_port: None,
+            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            serving: None,
+        };
+        match protocol {
+            Protocol::Tcp => proxy.tcp_port = Some(TcpPort::take(address)?),
             Protocol::Udp => {
                 let socket = std::net::UdpSocket::bind(address)?;
                 socket.set_nonblocking(true)?;
-                tokio::spawn(serve_udp(Arc::new(UdpSocket::from_std(socket)?), chooser))
+                proxy.serve(serve_udp(Arc::new(UdpSocket::from_std(socket)?), proxy.chooser()));
             }
-        };
-        Ok(Self { pool, _listening: AbortOnDropHandle::new(listening) })
+        }
+        proxy.set_pool(pool)?;
+        Ok(proxy)
     }
 
-    pub(super) fn set_pool(&self, pool: Arc<Pool>) {
+    pub(super) fn set_pool(&mut self, pool: Arc<Pool>) -> io::Result<()> {
+        let has_backend = !pool.slots.is_empty();
         self.pool.send_replace(pool);
+        let Some(port) = &self.tcp_port else { return Ok(()) };
+        if has_backend && self.serving.is_none() {
+            self.serve(serve_tcp(port.listen()?, self.chooser(), Arc::clone(&self.connections)));
+        } else if !has_backend && self.serving.take().is_some() {
+            port.refuse()?;
+        }
+        Ok(())
+    }
+
+    fn chooser(&self) -> Chooser {
+        Chooser { pool: self.pool.subscribe(), turn: 0 }
+    }
+
+    fn serve(&mut self, work: impl Future<Output = ()> + Send + 'static) {
+        self.serving = Some(AbortOnDropHandle::new(tokio::spawn(work)));
     }
 }
 
@@ -99,8 +116,7 @@ impl Chooser {
     }
 }
 
-async fn serve_tcp(listener: TcpListener, mut chooser: Chooser) {
-    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+async fn serve_tcp(listener: TcpListener, mut chooser: Chooser, connections: Arc<Semaphore>) {
     while let Ok(permit) = Arc::clone(&connections).acquire_owned().await {
         let Ok((stream, client)) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
@@ -186,6 +202,28 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_port_without_a_backend_refuses_connections_and_stays_taken() {
+        let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = backend.local_addr().unwrap();
+        // The backend keeps other tests from this port.
+        let address = SocketAddr::from(([127, 128, 255, 1], target.port()));
+        let mut proxy = Proxy::bind(address, Protocol::Tcp, Arc::default()).unwrap();
+        for _ in 0..3 {
+            let refusal = TcpStream::connect(address).await.unwrap_err();
+            assert_eq!(refusal.kind(), io::ErrorKind::ConnectionRefused);
+            let taken = TcpListener::bind(address).await.unwrap_err();
+            assert_eq!(taken.kind(), io::ErrorKind::AddrInUse);
+
+            proxy.set_pool(Arc::new(Pool { slots: vec![target], has_affinity: false })).unwrap();
+            let mut client = TcpStream::connect(address).await.unwrap();
+            let (mut server, _) = backend.accept().await.unwrap();
+            proxy.set_pool(Arc::default()).unwrap();
+            server.write_u8(7).await.unwrap();
+            assert_eq!(client.read_u8().await.unwrap(), 7);
+        }
+    }
 
     #[tokio::test]
     async fn a_connection_without_a_backend_is_closed_before_it_is_reset() {

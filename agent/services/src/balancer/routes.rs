@@ -120,7 +120,7 @@ impl Routes {
 
     fn of(&self, task: &Endpoint) -> Vec<(Frontend, (String, usize))> {
         let mut all = routes::of(task, &self.service_port_groups);
-        // Without a frontend the host refuses connections. With an empty one, the proxy would accept them.
+        // A host without a ready task of its own doesn't hold a port that is published locally.
         all.retain(|(frontend, index)| {
             let port = &task.ports[*index];
             !routes::is_published_locally(frontend, port)
