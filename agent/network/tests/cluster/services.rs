@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use meros_agent_network::Backend;
 
 use crate::lab::{Lab, at};
-use crate::traffic::check;
+use crate::traffic::{Client, check};
 
 const SERVICE: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 1);
 const ID: u64 = u64::MAX;
@@ -49,4 +49,21 @@ fn an_address_leads_to_ready_members_and_udp_clients_follow_it() {
     let range = "240.0.0.0/5".parse().unwrap();
     let left = lab.hosts[0].with(|network, _| network.services().take_over(range));
     assert_eq!(left, [(ID, SERVICE)].into());
+}
+
+#[test]
+fn a_udp_client_leaves_a_stopping_member_for_a_ready_one() {
+    let Some(mut lab) = Lab::new() else { return };
+    let (client, old, new) = (at(0, 2), at(0, 3), at(0, 4));
+    [client, old, new].into_iter().for_each(|it| _ = lab.add(it, "red"));
+    set(&mut lab, old, Some(true));
+    lab.publish();
+    let flow = Client::new(lab.container(client), (SERVICE, 80), true);
+    check([&flow], []);
+
+    set(&mut lab, new, Some(true));
+    set(&mut lab, old, Some(false));
+    lab.container(old).shell("ip link set eth0 down");
+    lab.publish();
+    check([&flow], []);
 }

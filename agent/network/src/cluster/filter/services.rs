@@ -75,7 +75,11 @@ impl ServiceTable {
         }
         if let Some((old, position)) = old {
             self.remove(member, old, position);
-            if backend.is_none_or(|it| it.service != old.service) {
+            let has_ready = self
+                .services
+                .get(&(old.service, old.id))
+                .is_some_and(|[_, ready]| !ready.is_empty());
+            if backend.is_none_or(|it| it.service != old.service || (has_ready && !it.is_ready)) {
                 self.departed.entry(old.service).or_default().insert(member);
             }
         }
@@ -120,7 +124,7 @@ impl ServiceTable {
         commands(&self.ledger.take_differences())
     }
 
-    /// The members that each address has lost. UDP flows would stay with them.
+    /// The members that each address has lost, or has ceased to use. UDP flows would stay with them.
     pub(in crate::cluster) fn take_departed(&mut self) -> BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>> {
         std::mem::take(&mut self.departed)
     }
