@@ -5,7 +5,8 @@
 //! that members send out is masqueraded, and gets a TTL that no operating system uses. By that the other host
 //! refuses it, without having to know this host. Source ports wouldn't do: clients behind NAT use all of them.
 //!
-//! Containers on bridges get another such TTL, by which members' private ports refuse them on any host.
+//! Containers on bridges get another such TTL, by which members' private ports refuse them on any host. So do the
+//! clients for which a host is the NAT router.
 
 use std::net::Ipv4Addr;
 
@@ -23,7 +24,8 @@ use crate::cluster::tunnel::VXLAN_ID;
 use crate::cluster::{DEVICES, LINKS, TABLE, TUNNELS};
 use crate::order::{
     ALLOWED, BALANCED, BRIDGED_TTLS, FORWARDED, HOST_PORTS, LEAVING, MEMBER_SOURCES, MEMBER_TTL,
-    MEMBER_TTLS, OWN_MARK, POLICY, PUBLIC, RELAYED, SOURCE_CHECK, TUNNELLED, repeated_nat_chain,
+    MEMBER_TTLS, OWN_MARK, POLICY, PUBLIC, RELAYED, ROUTED_TTLS, SOURCE_CHECK, TUNNELLED,
+    repeated_nat_chain,
 };
 
 pub(in crate::cluster) const GUARDED_CHAIN: &str = "filter";
@@ -160,6 +162,7 @@ impl Skeleton<'_> {
                 ct direction reply fib daddr type local goto allow
                 ct direction original ip ttl {MEMBER_TTLS} ct mark & {PUBLIC} == 0 drop
                 ct direction original ip ttl {BRIDGED_TTLS} ct mark & {PUBLIC} == 0 jump not_private
+                ct state new ip ttl {ROUTED_TTLS} ct mark & {PUBLIC} == 0 jump not_private
                 ct mark & {BALANCED} != 0 ct status dnat goto allow
                 {published}
             }}
