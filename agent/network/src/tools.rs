@@ -9,6 +9,15 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use crate::order::BALANCED;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Flows {
+    All,
+    /// Those whose backend no load balancer has chosen. The others might get another one.
+    Unbalanced,
+}
+
 /// Runs a script as one transaction.
 ///
 /// # Errors
@@ -40,9 +49,12 @@ pub fn forget_udp_flows(port: u16, backend: Option<SocketAddr>) {
 }
 
 /// The same for the flows to a port of another host, whatever their clients asked for.
-pub(crate) fn forget_udp_flows_to(target: SocketAddr) {
-    let flows =
+pub(crate) fn forget_udp_flows_to(target: SocketAddr, which: Flows) {
+    let mut flows =
         format!("--delete -p udp --reply-src {} --reply-port-src {}", target.ip(), target.port());
+    if which == Flows::Unbalanced {
+        flows += &format!(" --mark 0/{BALANCED}");
+    }
     succeeds(Command::new("conntrack").args(flows.split(' ')));
 }
 

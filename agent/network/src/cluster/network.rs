@@ -27,6 +27,7 @@ use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
 use super::wireguard::{Key, find_wireguard};
 use super::{DEVICES, TABLE, TUNNELS, links, problems, records, routing};
 use crate::netlink::{Link, Netlink};
+use crate::tools::Flows;
 use crate::{
     Opening, Table, conntrack, devices, for_containers, release_forwarding, run_nft,
     turn_forwarding_on,
@@ -316,8 +317,10 @@ impl ClusterNetwork {
         self.table.write(&(script + &records::script_to_keep(mapped, is_lost)?))?;
         self.sweeper.forget_service_flows(self.services.take_departed());
         let stale = ruleset.take_stale_flows();
-        if is_lost || !was_installed {
-            self.sweeper.forget_flows(stale);
+        if is_lost {
+            self.sweeper.forget_flows(stale, Flows::All);
+        } else if !was_installed {
+            self.sweeper.forget_flows(stale, Flows::Unbalanced);
         }
         Ok((ruleset, barriers))
     }
@@ -406,7 +409,7 @@ impl Installed {
         let script = self.ruleset.take_script() + &self.barriers.update(view);
         run_nft(&[], &(script + &services.take_script()))?;
         sweeper.forget_service_flows(services.take_departed());
-        sweeper.forget_flows(self.ruleset.take_stale_flows());
+        sweeper.forget_flows(self.ruleset.take_stale_flows(), Flows::All);
         Ok(())
     }
 

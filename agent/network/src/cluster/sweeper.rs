@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::links;
 use crate::netlink::Netlink;
 use crate::tools::{
-    forget_udp_flows, forget_udp_flows_through, forget_udp_flows_to, udp_destinations,
+    Flows, forget_udp_flows, forget_udp_flows_through, forget_udp_flows_to, udp_destinations,
 };
 use crate::unanswered::forget_unanswered;
 
@@ -28,7 +28,7 @@ pub(super) struct Sweeper(Sender<Leftover>);
 
 enum Leftover {
     RetiredLink,
-    HostPorts(HostPorts),
+    HostPorts(HostPorts, Flows),
     Departed(Departed),
 }
 
@@ -44,9 +44,9 @@ impl Sweeper {
         self.send(Leftover::RetiredLink);
     }
 
-    pub(super) fn forget_flows(&self, ports: HostPorts) {
+    pub(super) fn forget_flows(&self, ports: HostPorts, which: Flows) {
         if !ports.is_empty() {
-            self.send(Leftover::HostPorts(ports));
+            self.send(Leftover::HostPorts(ports, which));
         }
     }
 
@@ -64,11 +64,13 @@ impl Sweeper {
 
 fn sweep(leftovers: &Receiver<Leftover>, netlink: &Netlink) {
     while let Ok(first) = leftovers.recv() {
-        let (mut has_links, mut ports, mut departed) = (false, HostPorts::new(), Departed::new());
+        let (mut has_links, mut ports, mut departed) = (false, BTreeSet::new(), Departed::new());
         for leftover in [first].into_iter().chain(leftovers.try_iter()) {
             match leftover {
                 Leftover::RetiredLink => has_links = true,
-                Leftover::HostPorts(more) => ports.extend(more),
+                Leftover::HostPorts(more, which) => {
+                    ports.extend(more.into_iter().map(|port| (port, which)));
+                }
                 Leftover::Departed(more) => {
                     for (service, members) in more {
                         departed.entry(service).or_default().extend(members);
@@ -80,8 +82,11 @@ fn sweep(leftovers: &Receiver<Leftover>, netlink: &Netlink) {
             // The next reconciliation tries again.
             let _ = links::delete_retired(netlink);
         }
-        for (port, remote) in ports {
-            remote.map_or_else(|| forget_udp_flows(port, None), forget_udp_flows_to);
+        for ((port, remote), which) in ports {
+            match remote {
+                Some(target) => forget_udp_flows_to(target, which),
+                None => forget_udp_flows(port, None),
+            }
         }
         forget_departed(departed);
         std::thread::sleep(PAUSE);
