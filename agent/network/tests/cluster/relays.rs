@@ -10,7 +10,7 @@ use meros_agent_network::order::{BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TT
 use meros_agent_network::{Access, Bridge};
 use meros_proto::networks::PortMapping;
 
-use crate::lab::{Lab, OUTSIDE, PRIVATE_PORT, at};
+use crate::lab::{Host, Lab, OUTSIDE, PRIVATE_PORT, at};
 use crate::namespace::{Namespace, PATIENCE, until};
 use crate::traffic::{Client, Server, check};
 
@@ -234,6 +234,31 @@ fn no_late_answer_leaves_in_clear_after_a_restart_of_the_agent_or_the_loss_of_th
 }
 
 #[test]
+fn a_balanced_flow_keeps_its_backend_when_the_agent_restarts() {
+    let Some(mut lab) = with_server(true) else { return };
+    let _server = Server::new(lab.container(at(1, 2)), (at(1, 2), SPARE_PORT));
+    let (far, near) = (lab.hosts[1].address, &mut lab.hosts[0]);
+    // Stale flows are forgotten in the order of their ports, so this one is the last.
+    let restart = |host: &mut Host| {
+        let socket = host.namespace.enter(|| UdpSocket::bind((host.address, 0)).unwrap());
+        socket.send_to(b"stale", (far, PRIVATE_PORT)).unwrap();
+        host.network = None;
+        host.start();
+        host.with(|network, view| network.reconcile(view).unwrap());
+        let listing = format!("conntrack -L -p udp --dport {PRIVATE_PORT}");
+        until("stale flows are forgotten", || host.namespace.shell(&listing).is_empty());
+    };
+    restart(near);
+    let client = Client::new(&lab.lan, (near.address, PUBLISHED_SPARE), true);
+    check([&client], []);
+
+    // A flow that is balanced anew now gets no backend.
+    near.namespace.shell("nft flush chain ip balancer incoming");
+    restart(near);
+    check([&client], []);
+}
+
+#[test]
 fn the_refusal_of_a_datagram_for_an_ended_member_takes_the_tunnel() {
     let Some(mut lab) = with_server(true) else { return };
     let Flow { client, .. } = Flow::new(&lab);
@@ -351,7 +376,7 @@ fn a_host_without_its_table_is_refused_and_reported_until_it_relays_again() {
 }
 
 #[test]
-fn clients_behind_a_peer_that_is_their_nat_router_reach_a_member() {
+fn clients_behind_a_peer_that_is_their_nat_router_reach_only_public_ports() {
     let Some(lab) = with_server(true) else { return };
     put_router_between_hosts(&lab);
     let ([near, far], laptop) = (&lab.hosts, Namespace::new().unwrap());
@@ -362,7 +387,9 @@ fn clients_behind_a_peer_that_is_their_nat_router_reach_a_member() {
         laptop.path()
     ));
     laptop.shell("ip link set eth0 up; ip address add 203.0.113.2/24 dev eth0; ip route add default via 203.0.113.1");
-    check(&clients(&[(&laptop, (far.address, PUBLIC_PORT))]), []);
+    let public = [(far.address, PUBLIC_PORT), (far.address, PUBLISHED), (near.address, PUBLISHED)];
+    let private = clients(&[(&laptop, (far.address, PRIVATE_PORT))]);
+    check(&clients(&public.map(|to| (&laptop, to))), &private);
 }
 
 #[test]
