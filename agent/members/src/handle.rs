@@ -9,11 +9,12 @@ use std::time::Duration;
 use std::{fmt, fs, io};
 
 use ipnet::Ipv4Net;
-use meros_agent_base::registration::{Leader, follow};
+use meros_agent_base::registration::Leader;
 use meros_agent_core::Input;
 use meros_agent_network::{ClusterNetwork, Config, Links};
 use meros_agent_services::{MemberNames, PrivatePorts};
 use meros_proto::ids::ContainerId;
+use meros_runtime::follow::follow;
 use meros_runtime::inbox::Inbox;
 use meros_runtime::sync::lock;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -166,7 +167,8 @@ impl Opened {
         };
         let (events, heard) = mpsc::channel(EVENTS_MAX);
         let (identities, hurry) = (leader.identities, Arc::clone(&self.networks.0.hurry));
-        let following = follow(leader.registration, Joining { identities, events, hurry });
+        let following =
+            follow(leader.registration, Option::clone, Joining { identities, events, hurry });
         let applying = self.applier.run(self.orders, heard, done.clone());
         tokio::join!(
             done.run_until_cancelled(following),

@@ -4,10 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_agent_base::registration::{LeaderStream, Registration};
+use meros_agent_base::registration::Registration;
 use meros_proto::networks::networks_client::NetworksClient;
 use meros_proto::networks::{Report, Update};
 use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::MasterStream;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
 use tokio::sync::{Notify, mpsc};
@@ -41,7 +42,7 @@ pub(super) struct Joining {
     pub(super) hurry: Arc<Notify>,
 }
 
-impl LeaderStream for Joining {
+impl MasterStream<Registration> for Joining {
     const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
     async fn carry(

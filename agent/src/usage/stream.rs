@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_base::mailbox::Mailbox;
-use meros_agent_base::registration::{LeaderStream, Registration, follow};
+use meros_agent_base::registration::Registration;
 use meros_agent_base::sandbox::look;
 use meros_agent_storage::limits::Limits;
 use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::{MasterStream, follow};
 use meros_usage_link::sampling_client::SamplingClient;
 use meros_usage_link::{AgentSamples, SamplingSettings};
 use tokio::sync::{mpsc, watch};
@@ -44,7 +45,7 @@ pub(crate) async fn report(
     source: Source,
 ) {
     source.limits().into_iter().for_each(Limits::lose_leader);
-    follow(registration, Reporting { core, source }).await;
+    follow(registration, Option::clone, Reporting { core, source }).await;
 }
 
 struct Reporting {
@@ -52,7 +53,7 @@ struct Reporting {
     source: Source,
 }
 
-impl LeaderStream for Reporting {
+impl MasterStream<Registration> for Reporting {
     const PAUSES: Backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
 
     async fn carry(

@@ -26,6 +26,7 @@ pub mod whole_file;
 
 pub mod backoff;
 pub mod byte_limit;
+pub mod follow;
 pub mod host_name;
 pub mod logging;
 pub mod metrics;

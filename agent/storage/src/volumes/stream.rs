@@ -4,8 +4,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_agent_base::registration::{LeaderStream, Registration};
+use meros_agent_base::registration::Registration;
 use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::MasterStream;
 use meros_runtime::sync::lock;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
@@ -37,7 +38,7 @@ impl<'a> DutyStream<'a> {
     }
 }
 
-impl LeaderStream for DutyStream<'_> {
+impl MasterStream<Registration> for DutyStream<'_> {
     const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
     async fn carry(

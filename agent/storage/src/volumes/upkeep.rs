@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_base::mailbox::Mailbox;
-use meros_agent_base::registration::{Leader, follow};
+use meros_agent_base::registration::Leader;
 use meros_agent_core::Input;
 use meros_runtime::client::role::RoleClient;
+use meros_runtime::follow::follow;
 use meros_runtime::sync::lock;
 use meros_volume_link::confirmation::Step;
 use meros_volume_link::{Agent, Duties, Volume};
@@ -41,7 +42,7 @@ impl Volumes {
         let agent = Agent { id: String::new(), hostname, key, confirms_trash: true };
         let sending = self.send_moving(RoleClient::new(way.identities.clone()));
         tokio::join!(
-            follow(way.registration, DutyStream::new(&self, way.identities, agent)),
+            follow(way.registration, Option::clone, DutyStream::new(&self, way.identities, agent)),
             self.tend_trash(),
             self.watch_mounts(&core),
             self.start_jobs(),
