@@ -1,14 +1,17 @@
 //! A standby's source of the endpoint table: a subscription to the leader.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use meros_master_term::log::raft::RaftStatus;
 use meros_proto::services::endpoints_client::EndpointsClient;
 use meros_proto::services::{Filter, WatchRequest};
+use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::{MasterStream, follow};
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::debug;
 
@@ -23,37 +26,30 @@ const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Batches of heartbeats that may wait for the leader.
 const REQUESTS_MAX: usize = 64;
 
-/// Copies the table of whichever other master leads. Never returns.
-pub async fn follow_leader(
+/// Copies the table of whichever other master leads.
+pub async fn follow_leader(hub: Hub, status: watch::Receiver<RaftStatus>, identities: Identities) {
+    follow(status, RaftStatus::other_leader, Relay { hub, identities }).await;
+}
+
+struct Relay {
     hub: Hub,
-    mut status: watch::Receiver<RaftStatus>,
     identities: Identities,
-) {
-    loop {
-        let current = status.borrow_and_update().clone();
-        let following = async {
-            let RaftStatus::Following { leader, .. } = current else {
-                return std::future::pending().await;
-            };
-            loop {
-                let connector = MasterConnector::new(identities.borrow().clone());
-                let Err(error) = copy(&hub, &leader.internal, connector).await;
-                debug!(error, "lost the leader's endpoint table");
-                sleep(RETRY).await;
-            }
-        };
-        tokio::select! {
-            () = following => {}
-            Ok(()) = status.changed() => {}
-        }
+}
+
+impl MasterStream<String, String> for Relay {
+    const PAUSES: Backoff = Backoff::new(RETRY, RETRY);
+
+    async fn carry(&mut self, leader: &String, _: &mut Backoff) -> Result<Infallible, String> {
+        let connector = MasterConnector::new(self.identities.borrow().clone());
+        copy(&self.hub, leader, connector).await
+    }
+
+    async fn close(&mut self, error: Option<String>) {
+        debug!(error, "lost the leader's endpoint table");
     }
 }
 
-async fn copy(
-    hub: &Hub,
-    leader: &str,
-    connector: MasterConnector,
-) -> Result<std::convert::Infallible, String> {
+async fn copy(hub: &Hub, leader: &str, connector: MasterConnector) -> Result<Infallible, String> {
     let channel = connector.connect(leader, SOURCE_TIMEOUT).await?;
     let mut client = EndpointsClient::new(channel).max_decoding_message_size(usize::MAX);
     let filter = Some(Filter { all: true, ..Filter::default() });

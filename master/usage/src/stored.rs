@@ -1,5 +1,6 @@
 //! The history's file. The leader replaces it regularly and sends it to the standbys, and a new leader starts from its copy.
 
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,10 +9,13 @@ use std::{fs, io};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use meros_master_term::log::raft::{Node, RaftStatus, Registry};
 use meros_master_usage_core::History;
+use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::{MasterStream, follow};
 use meros_runtime::server::Connection;
 use meros_runtime::sync::lock;
 use meros_runtime::tls::Party;
 use meros_runtime::tls::connect::MasterConnector;
+use meros_runtime::tls::identity::Identities;
 use meros_runtime::whole_file;
 use meros_usage_link::history_copies_client::HistoryCopiesClient;
 use meros_usage_link::history_copies_server::{HistoryCopies, HistoryCopiesServer};
@@ -114,30 +118,34 @@ fn chunks(bytes: Vec<u8>) -> impl Iterator<Item = HistoryChunk> {
     })
 }
 
-/// Keeps a copy of the file of whichever other master leads. Never returns.
+/// Keeps a copy of the file of whichever other master leads.
 pub fn follow_leader(work_dir: &Path, node: &Node<Registry>) -> impl Future<Output = ()> + use<> {
-    let (file, mut status, identities) = (work_dir.join(FILE), node.status(), node.identities());
-    async move {
-        loop {
-            let current = status.borrow_and_update().clone();
-            let following = async {
-                while let RaftStatus::Following { leader, .. } = &current {
-                    // At first too: a new leader is busy with its agents.
-                    sleep(RETRY).await;
-                    let connector = MasterConnector::new(identities.borrow().clone());
-                    match copy(file.clone(), &leader.internal, connector).await {
-                        // It is of an earlier release.
-                        Err(error) if error.code() == Code::Unimplemented => break,
-                        ended => debug!(?ended, "lost the leader's history of usage"),
-                    }
-                }
-                std::future::pending::<()>().await;
-            };
-            tokio::select! {
-                () = following => {}
-                Ok(()) = status.changed() => {}
-            }
+    let copying = Copying { file: work_dir.join(FILE), identities: node.identities() };
+    follow(node.status(), RaftStatus::other_leader, copying)
+}
+
+struct Copying {
+    file: PathBuf,
+    identities: Identities,
+}
+
+impl MasterStream<String> for Copying {
+    const PAUSES: Backoff = Backoff::new(Duration::ZERO, Duration::ZERO);
+
+    async fn carry(&mut self, leader: &String, _: &mut Backoff) -> Result<Infallible, Status> {
+        // Also before the first attempt: a new leader is busy with its agents.
+        sleep(RETRY).await;
+        let connector = MasterConnector::new(self.identities.borrow().clone());
+        match copy(self.file.clone(), leader, connector).await {
+            // It is of an earlier release.
+            Err(error) if error.code() == Code::Unimplemented => std::future::pending().await,
+            Err(error) => Err(error),
+            Ok(()) => Err(Status::unavailable("the stream ended")),
         }
+    }
+
+    async fn close(&mut self, failure: Option<Status>) {
+        debug!(?failure, "lost the leader's history of usage");
     }
 }
 

@@ -56,6 +56,14 @@ pub enum RaftStatus {
 }
 
 impl RaftStatus {
+    /// The internal address of the leader, unless this master leads or knows none.
+    pub fn other_leader(&self) -> Option<String> {
+        match self {
+            Self::Following { leader, .. } => Some(leader.internal.clone()),
+            _ => None,
+        }
+    }
+
     /// The term of the leader, if one is known.
     pub fn term(&self) -> Option<u64> {
         match self {
