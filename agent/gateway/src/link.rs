@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use meros_gateway_link::gateway_link_client::GatewayLinkClient;
 use meros_gateway_link::{Hello, MESSAGE_BYTES_MAX, Report, State, Update};
+use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::{MasterStream, keep_open};
 use meros_runtime::tls::connect::MasterConnector;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -26,36 +28,66 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// The pause if the masters are too old to serve gateways.
 const RETRY_UNSUPPORTED: Duration = Duration::from_secs(5);
 const WARN_AFTER: Duration = Duration::from_secs(30);
+const WARN_AFTER_REFUSALS: Duration = Duration::from_millis(1_500);
 
 /// Asks the masters in turn, and stays with the one that answers.
 pub(crate) async fn follow(gateway: &Gateway) -> Infallible {
-    let (mut pause, mut alone_since, mut has_warned) = (RETRY_MIN, Instant::now(), false);
-    let mut lost = String::new();
-    loop {
+    keep_open(gateway, &mut Outage::since_losing(String::new())).await
+}
+
+/// The current or last time without a leader.
+struct Outage {
+    lost: String,
+    since: Instant,
+    has_warned: bool,
+}
+
+/// Of one turn over all masters.
+type Failures = Vec<(Code, String)>;
+
+impl Outage {
+    fn since_losing(lost: String) -> Self {
+        Self { lost, since: Instant::now(), has_warned: false }
+    }
+}
+
+impl MasterStream<Gateway, Failures> for Outage {
+    const PAUSES: Backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+
+    async fn carry(
+        &mut self,
+        gateway: &Gateway,
+        pauses: &mut Backoff,
+    ) -> Result<Infallible, Failures> {
         let (mut masters, mut failures) = (gateway.masters(), Vec::new());
-        masters.sort_by_key(|it| *it == lost);
+        masters.sort_by_key(|it| *it == self.lost);
         for master in masters {
             let Err(status) = attend(gateway, &master).await;
             let reason = status.message();
             if gateway.is_connected.swap(false, Relaxed) {
                 info!(master, reason, "lost the leader; keeping its routes");
-                (pause, alone_since, has_warned) = (RETRY_MIN, Instant::now(), false);
-                lost.clone_from(&master);
+                *self = Self::since_losing(master.clone());
+                pauses.reset();
             }
             debug!(master, reason, "no routes from this master");
             failures.push((status.code(), format!("{master}: {reason}")));
         }
-        let count = |code| failures.iter().filter(|it| it.0 == code).count();
-        let is_refused = count(Code::PermissionDenied) + count(Code::Unauthenticated) > 0;
-        let old_masters = count(Code::Unimplemented);
-        let is_lasting = (is_refused && pause == RETRY_MAX)
-            || (old_masters == 0 && alone_since.elapsed() > WARN_AFTER);
-        if is_lasting && !std::mem::replace(&mut has_warned, true) {
+        if failures.iter().all(|it| it.0 == Code::Unimplemented) {
+            pauses.postpone(RETRY_UNSUPPORTED);
+        }
+        Err(failures)
+    }
+
+    async fn close(&mut self, failures: Option<Failures>) {
+        let (failures, lasted) = (failures.unwrap_or_default(), self.since.elapsed());
+        let has = |code| failures.iter().any(|it| it.0 == code);
+        let is_refused = has(Code::PermissionDenied) || has(Code::Unauthenticated);
+        let is_lasting = (is_refused && lasted > WARN_AFTER_REFUSALS)
+            || (!has(Code::Unimplemented) && lasted > WARN_AFTER);
+        if is_lasting && !std::mem::replace(&mut self.has_warned, true) {
             let reasons = Vec::from_iter(failures.iter().map(|it| it.1.as_str())).join("; ");
             warn!(reasons, "no master sends routes; trying until one does");
         }
-        sleep(if old_masters == failures.len() { RETRY_UNSUPPORTED } else { pause }).await;
-        pause = RETRY_MAX.min(pause * 2);
     }
 }
 

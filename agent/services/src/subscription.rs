@@ -1,17 +1,20 @@
 //! The stream of endpoints from a master. Any master serves it, so agents choose one at random.
 
 use std::collections::HashSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use meros_proto::services::endpoints_client::EndpointsClient;
 use meros_proto::services::{Endpoint, Filter, Update, WatchRequest};
+use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::{MasterStream, keep_open};
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identities;
 use meros_services::NAMES_MAX;
 use rand::seq::SliceRandom;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Status, Streaming};
@@ -107,44 +110,61 @@ pub(crate) async fn run(
     masters: Masters,
     filter: Filter,
     directory: Arc<Directory>,
-    mut wanted: mpsc::Receiver<String>,
+    wanted: mpsc::Receiver<String>,
     updates: mpsc::Sender<Update>,
     heartbeats: Heartbeats,
 ) {
-    let (mut pause, mut is_reported) = (RETRY_MIN, false);
-    let (mut master, mut lost_leader) = (String::new(), masters.lost_leader.clone());
-    loop {
-        let request = start_over(&filter, &directory);
+    let (master, is_reported) = (String::new(), false);
+    let mut stream =
+        Subscription { filter, directory, wanted, updates, heartbeats, master, is_reported };
+    keep_open(&masters, &mut stream).await;
+}
+
+struct Subscription {
+    filter: Filter,
+    directory: Arc<Directory>,
+    wanted: mpsc::Receiver<String>,
+    updates: mpsc::Sender<Update>,
+    heartbeats: Heartbeats,
+    /// The last one that has served the stream.
+    master: String,
+    /// Whether the current outage is in the log.
+    is_reported: bool,
+}
+
+impl MasterStream<Masters> for Subscription {
+    const PAUSES: Backoff = Backoff::new(RETRY_MIN, RETRY_MAX).gentle();
+
+    async fn carry(&mut self, to: &Masters, pauses: &mut Backoff) -> Result<Infallible, Status> {
+        let Self { filter, directory, wanted, updates, heartbeats, master, is_reported } = self;
+        let (request, mut lost_leader) = (start_over(filter, directory), to.lost_leader.clone());
         lost_leader.mark_unchanged();
-        let failure = match masters.open(&request, None, &master).await {
-            Ok(session) => {
-                info!("receiving the endpoint table");
-                (pause, is_reported) = (RETRY_MIN, false);
-                directory.set_connected(true);
-                let _beating = session
-                    .first
-                    .takes_heartbeats
-                    .then(|| heartbeats.send_over(session.requests.clone()));
-                master = session.master.clone();
-                let failure = tokio::select! {
-                    failure = follow(session, request, &directory, &mut wanted, &updates) => failure,
-                    () = is_lost(&master, &mut lost_leader) => Status::unavailable("another master leads"),
-                };
-                directory.set_connected(false);
-                failure
+        let session = to.open(&request, None, master).await.inspect_err(|failure| {
+            // A master of an earlier release.
+            if failure.code() == Code::Unimplemented {
+                pauses.postpone(RETRY_MAX);
             }
-            Err(failure) => failure,
+        })?;
+        info!("receiving the endpoint table");
+        pauses.reset();
+        (*master, *is_reported) = (session.master.clone(), false);
+        directory.set_connected(true);
+        let _beating =
+            session.first.takes_heartbeats.then(|| heartbeats.send_over(session.requests.clone()));
+        let failure = tokio::select! {
+            failure = follow(session, request, directory, wanted, updates) => failure,
+            () = is_lost(master, &mut lost_leader) => Status::unavailable("another master leads"),
         };
-        if !std::mem::replace(&mut is_reported, true) {
+        directory.set_connected(false);
+        Err(failure)
+    }
+
+    async fn close(&mut self, failure: Option<Status>) {
+        if !std::mem::replace(&mut self.is_reported, true) {
             // The agent's link warns of a lost master.
-            info!(why = failure.message(), "no endpoint table from a master; keeping the last one");
+            let why = failure.as_ref().map(Status::message);
+            info!(why, "no endpoint table from a master; keeping the last one");
         }
-        // A master of an earlier release.
-        if failure.code() == Code::Unimplemented {
-            pause = RETRY_MAX;
-        }
-        sleep(rand::random_range(pause / 2..=pause)).await;
-        pause = pause.mul_f32(1.2).min(RETRY_MAX);
     }
 }
 
