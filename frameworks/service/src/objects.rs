@@ -3,6 +3,7 @@
 //! It watches the master that the framework is subscribed to, and begins again with each subscription. The core gets
 //! each event before requests can see it, so what a request has seen, the core knows when it handles that request.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,12 +16,14 @@ use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::kinds::secret_claim::SecretClaim;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Event, Key, Kind, Object, Spec};
+use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::{MasterStream, follow};
 use meros_runtime::inbox::Inbox;
 use meros_sdk::http::{Method, Response, StatusCode, Streaming};
 use meros_service_core::{AwaitedClaims, MasterEvent, Mirror, ObjectEvent};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use crate::OperatorClient;
@@ -143,39 +146,12 @@ impl Objects {
         mut subscriptions: watch::Receiver<()>,
         inbox: Inbox<I>,
     ) {
-        let mut subscribed = subscriptions.changed().await;
-        while subscribed.is_ok() {
-            subscribed = tokio::select! {
-                () = self.follow_one_master(&inbox) => subscriptions.changed().await,
-                again = subscriptions.changed() => again,
-            };
+        if subscriptions.changed().await.is_ok() {
+            follow(subscriptions, |()| Some(()), Watches { objects: self, inbox }).await;
         }
     }
 
-    async fn follow_one_master<I: From<MasterEvent>>(&self, inbox: &Inbox<I>) {
-        loop {
-            let Err(ended) = self.watch(inbox).await;
-            match ended {
-                Ended::Absent => return self.publish(ObjectEvent::Absent, inbox).await,
-                Ended::Refused(status) => {
-                    if !self.read(Mirror::is_known) {
-                        warn!(%status, "the master shows no objects: namespaces and new values of secrets are ignored");
-                        self.publish(ObjectEvent::Absent, inbox).await;
-                    }
-                    sleep(RETRY_REFUSED).await;
-                }
-                Ended::Broken(why) => {
-                    debug!(why, "the watch of objects has ended");
-                    sleep(RETRY).await;
-                }
-            }
-        }
-    }
-
-    async fn watch<I: From<MasterEvent>>(
-        &self,
-        inbox: &Inbox<I>,
-    ) -> Result<std::convert::Infallible, Ended> {
+    async fn watch<I: From<MasterEvent>>(&self, inbox: &Inbox<I>) -> Result<Infallible, Ended> {
         let (mut all, mut streams) = (Vec::new(), Vec::new());
         let (usual, optional) = tokio::try_join!(
             try_join_all(KINDS.map(|kind| self.open(kind))),
@@ -241,6 +217,40 @@ impl Objects {
         let kind = kinds.find(|it| it.name == key.kind)?;
         (kind.check_name)(&key.name).ok()?;
         Some(format!("/objects/{}/{}?namespace={}", kind.plural, key.name, key.namespace))
+    }
+}
+
+/// Those of all kinds, at the master of one subscription.
+struct Watches<I> {
+    objects: Objects,
+    inbox: Inbox<I>,
+}
+
+impl<I: From<MasterEvent>> MasterStream<(), String> for Watches<I> {
+    const PAUSES: Backoff = Backoff::new(RETRY, RETRY);
+
+    async fn carry(&mut self, (): &(), pauses: &mut Backoff) -> Result<Infallible, String> {
+        let Self { objects, inbox } = self;
+        let Err(ended) = objects.watch(inbox).await;
+        match ended {
+            Ended::Absent => {
+                objects.publish(ObjectEvent::Absent, inbox).await;
+                std::future::pending().await
+            }
+            Ended::Refused(status) => {
+                if !objects.read(Mirror::is_known) {
+                    warn!(%status, "the master shows no objects: namespaces and new values of secrets are ignored");
+                    objects.publish(ObjectEvent::Absent, inbox).await;
+                }
+                pauses.postpone(RETRY_REFUSED);
+                Err(status.to_string())
+            }
+            Ended::Broken(why) => Err(why),
+        }
+    }
+
+    async fn close(&mut self, why: Option<String>) {
+        debug!(why, "the watch of objects has ended");
     }
 }
 

@@ -7,12 +7,14 @@ use futures_util::stream;
 use meros_marathon_core::autoscaler::{Answers, Measurement, Requests, TaskUsage, Usage};
 use meros_marathon_core::input::Input;
 use meros_marathon_core::path_id::PathId;
+use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::{MasterStream, keep_open};
 use meros_runtime::inbox::Inbox;
 use meros_sdk::driver::Calls;
 use meros_usage_link::usage_client::UsageClient;
 use meros_usage_link::{AppKey, AppUsage, RequestLoad, WatchRequest};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tonic::{Code, Request, Status};
 use tracing::debug;
 
@@ -35,32 +37,64 @@ pub(super) async fn follow(
 ) {
     let is_needed = |all: &Interests| all.values().any(|it| it.needs_usage);
     while wanted.wait_for(is_needed).await.is_ok() {
-        let watching = watch_master(config, calls, wanted.clone(), inbox);
-        let is_over = async { _ = wanted.wait_for(|all| !is_needed(all)).await };
-        let status = tokio::select! {
-            Err(status) = watching => status,
-            () = is_over => match wanted.has_changed() {
-                Ok(_) => continue,
-                Err(_) => return,
+        let mut samples = Samples { config, wanted: wanted.clone(), inbox };
+        tokio::select! {
+            never = keep_open(calls, &mut samples) => match never {},
+            ended = wanted.wait_for(|all| !is_needed(all)) => if ended.is_err() {
+                return;
             },
-        };
-        debug!(%status, "the stream of usage samples has ended");
-        let (why, pause) = match status.code() {
-            Code::Unimplemented => ("the master has no samples of usage", RETRY_REFUSED),
-            Code::Unauthenticated | Code::PermissionDenied => {
-                ("the master shows Marathon no samples of usage", RETRY_REFUSED)
-            }
-            _ => ("the master's samples are interrupted", RETRY),
-        };
+        }
+    }
+}
+
+struct Samples<'a> {
+    config: &'a Config,
+    wanted: watch::Receiver<Interests>,
+    inbox: &'a Inbox<Input>,
+}
+
+impl MasterStream<Calls> for Samples<'_> {
+    const PAUSES: Backoff = Backoff::new(RETRY, RETRY);
+
+    async fn carry(&mut self, calls: &Calls, pauses: &mut Backoff) -> Result<Infallible, Status> {
+        let Err(status) = watch_master(self.config, calls, self.wanted.clone(), self.inbox).await;
+        if refusal(&status).is_some() {
+            pauses.postpone(RETRY_REFUSED);
+        }
+        Err(status)
+    }
+
+    async fn close(&mut self, failure: Option<Status>) {
+        debug!(?failure, "the stream of usage samples has ended");
+        let why =
+            failure.as_ref().and_then(refusal).unwrap_or("the master's samples are interrupted");
         let apps = Vec::from_iter(
-            wanted.borrow_and_update().iter().filter(|it| it.1.needs_usage).map(|it| it.0.clone()),
+            self.wanted
+                .borrow_and_update()
+                .iter()
+                .filter(|it| it.1.needs_usage)
+                .map(|it| it.0.clone()),
         );
         for app in apps {
-            _ = inbox.send(Input::Measured(app, Measurement::Usage(Err(why.to_owned())))).await;
+            _ = self
+                .inbox
+                .send(Input::Measured(app, Measurement::Usage(Err(why.to_owned()))))
+                .await;
         }
-        if let Ok(Err(_)) = timeout(pause, wanted.changed()).await {
-            return;
+    }
+
+    async fn hurry(&mut self) {
+        _ = self.wanted.changed().await;
+    }
+}
+
+fn refusal(status: &Status) -> Option<&'static str> {
+    match status.code() {
+        Code::Unimplemented => Some("the master has no samples of usage"),
+        Code::Unauthenticated | Code::PermissionDenied => {
+            Some("the master shows Marathon no samples of usage")
         }
+        _ => None,
     }
 }
 
