@@ -166,9 +166,8 @@ impl Opened {
             }
         };
         let (events, heard) = mpsc::channel(EVENTS_MAX);
-        let (identities, hurry) = (leader.identities, Arc::clone(&self.networks.0.hurry));
-        let following =
-            follow(leader.registration, Option::clone, Joining { identities, events, hurry });
+        let hurry = Arc::clone(&self.networks.0.hurry);
+        let following = follow(leader.registration, Option::clone, Joining { events, hurry });
         let applying = self.applier.run(self.orders, heard, done.clone());
         tokio::join!(
             done.run_until_cancelled(following),

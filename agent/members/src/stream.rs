@@ -9,14 +9,11 @@ use meros_proto::networks::networks_client::NetworksClient;
 use meros_proto::networks::{Report, Update};
 use meros_runtime::backoff::Backoff;
 use meros_runtime::follow::MasterStream;
-use meros_runtime::tls::connect::MasterConnector;
-use meros_runtime::tls::identity::Identities;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Status};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The leader sends something every 10 s. That another one leads, the agent's link finds out sooner.
 const SILENCE_MAX: Duration = Duration::from_secs(35);
 /// The leader splits updates at about 1 MiB.
@@ -36,7 +33,6 @@ pub(super) enum Event {
 }
 
 pub(super) struct Joining {
-    pub(super) identities: Identities,
     pub(super) events: mpsc::Sender<Event>,
     /// Ends a pause between attempts.
     pub(super) hurry: Arc<Notify>,
@@ -50,16 +46,14 @@ impl MasterStream<Registration> for Joining {
         to: &Registration,
         pauses: &mut Backoff,
     ) -> Result<Infallible, Status> {
-        let (Registration { master, agent, .. }, events) = (to, &self.events);
+        let (Registration { master, agent, channel }, events) = (to, &self.events);
         let pass =
             async |event| events.send(event).await.map_err(|_| Status::cancelled("stopping"));
         let silent = |_| Status::unavailable(format!("the master {master} is silent"));
-        let connector = MasterConnector::new(self.identities.borrow().clone());
-        let channel =
-            connector.connect(master, CONNECT_TIMEOUT).await.map_err(Status::unavailable)?;
         let (reports, queued) = mpsc::unbounded_channel();
         pass(Event::Opened(agent.to_string(), reports)).await?;
-        let mut client = NetworksClient::new(channel).max_decoding_message_size(UPDATE_BYTES_MAX);
+        let mut client =
+            NetworksClient::new(channel.clone()).max_decoding_message_size(UPDATE_BYTES_MAX);
         let joining = client.join(UnboundedReceiverStream::new(queued));
         let mut updates = timeout(SILENCE_MAX, joining).await.map_err(silent)??.into_inner();
         while let Some(update) = timeout(SILENCE_MAX, updates.message()).await.map_err(silent)?? {

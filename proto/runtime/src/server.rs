@@ -34,6 +34,7 @@ use crate::revocation::Revocation;
 use crate::tls::Party;
 use crate::tls::accept::{Opened, PlainException, Security, TLS_REQUIRED, open};
 use crate::tls::certificate::Certificate;
+use crate::tls::connect::SHARING_STREAMS;
 use crate::tls::framed::{self, FramedConnection};
 
 /// Timeout for the headers of a connection's first request. After that it may be idle for ever:
@@ -49,6 +50,8 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Interval and timeout of HTTP/2 pings on silent connections.
 const HTTP2_PING: Duration = Duration::from_secs(20);
+/// What a client may send on one stream before the server reads it.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
 /// Reported once a role has started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -395,6 +398,8 @@ fn protocol_options() -> auto::Builder<TokioExecutor> {
     builder.http1().header_read_timeout(None);
     builder
         .http2()
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(STREAM_WINDOW_BYTES * SHARING_STREAMS)
         .timer(TokioTimer::new())
         .keep_alive_interval(HTTP2_PING)
         .keep_alive_timeout(HTTP2_PING);

@@ -8,8 +8,6 @@ use meros_agent_base::registration::Registration;
 use meros_runtime::backoff::Backoff;
 use meros_runtime::follow::MasterStream;
 use meros_runtime::sync::lock;
-use meros_runtime::tls::connect::MasterConnector;
-use meros_runtime::tls::identity::Identities;
 use meros_volume_link::volumes_client::VolumesClient;
 use meros_volume_link::{Agent, KEEP_ALIVE};
 use tokio::time::timeout;
@@ -19,22 +17,20 @@ use tracing::warn;
 use super::leader::{Session, is_refusal};
 use super::state::Volumes;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DUTIES_BYTES_MAX: usize = 64 << 20;
 /// So many refusals in a row take about 5 s. An agent that was removed learns that from its link by then.
 const REFUSALS_BEFORE_WARNING: u64 = 7;
 
 pub(super) struct DutyStream<'a> {
     volumes: &'a Volumes,
-    identities: Identities,
     /// It lacks its id.
     agent: Agent,
     refusals: u64,
 }
 
 impl<'a> DutyStream<'a> {
-    pub(super) fn new(volumes: &'a Volumes, identities: Identities, agent: Agent) -> Self {
-        Self { volumes, identities, agent, refusals: 0 }
+    pub(super) fn new(volumes: &'a Volumes, agent: Agent) -> Self {
+        Self { volumes, agent, refusals: 0 }
     }
 }
 
@@ -49,10 +45,8 @@ impl MasterStream<Registration> for DutyStream<'_> {
         let (master, leader) = (&to.master, &self.volumes.leader);
         let agent = Agent { id: to.agent.to_string(), ..self.agent.clone() };
         let silent = |_| Status::unavailable(format!("the master {master} is silent"));
-        let connector = MasterConnector::new(self.identities.borrow().clone());
-        let channel = connector.connect(master, CONNECT_TIMEOUT).await;
-        let mut client = VolumesClient::new(channel.map_err(Status::unavailable)?)
-            .max_decoding_message_size(DUTIES_BYTES_MAX);
+        let mut client =
+            VolumesClient::new(to.channel.clone()).max_decoding_message_size(DUTIES_BYTES_MAX);
         let session = Session { client: client.clone(), agent: agent.clone() };
         self.volumes.report_in(&session, None).await?;
         let joined = timeout(KEEP_ALIVE, client.join(agent.clone())).await.map_err(silent)??;

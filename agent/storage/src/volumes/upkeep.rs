@@ -40,9 +40,9 @@ impl Volumes {
     pub async fn run(self: Arc<Self>, way: Leader, hostname: String, core: Mailbox) {
         let key = self.key.wait().await.clone();
         let agent = Agent { id: String::new(), hostname, key, confirms_trash: true };
-        let sending = self.send_moving(RoleClient::new(way.identities.clone()));
+        let sending = self.send_moving(RoleClient::new(way.identities));
         tokio::join!(
-            follow(way.registration, Option::clone, DutyStream::new(&self, way.identities, agent)),
+            follow(way.registration, Option::clone, DutyStream::new(&self, agent)),
             self.tend_trash(),
             self.watch_mounts(&core),
             self.start_jobs(),

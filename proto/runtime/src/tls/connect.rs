@@ -28,6 +28,12 @@ use super::identity::{Identity, crypto};
 use super::token::Digest;
 use super::{Party, framed};
 
+/// A connection's window holds those of so many streams, so that one that isn't read stops no other. An agent has
+/// five to the leader: its link, usage, networks, volumes and CSI.
+pub(crate) const SHARING_STREAMS: u32 = 6;
+/// What a master may send on one stream before it is read.
+const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+
 pub type Stream = TokioIo<Either<TcpStream, Box<TlsStream<TcpStream>>>>;
 
 /// A framed connection during its handshake.
@@ -210,6 +216,9 @@ pub fn open_channel(
     endpoint: Endpoint,
     dial: BoxService<Uri, Stream, io::Error>,
 ) -> BoxFuture<'static, Result<Channel, tonic::transport::Error>> {
+    let endpoint = endpoint
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(STREAM_WINDOW_BYTES * SHARING_STREAMS);
     Box::pin(async move { endpoint.connect_with_connector(dial).await })
 }
 
