@@ -15,6 +15,7 @@ use crate::app_waiting::check;
 use crate::certificates::{agent, id_of, identity, master};
 use crate::cluster::{AWAY, Role, Roles, registered};
 use crate::home::Home;
+use crate::http::list;
 use crate::secret_tasks::meros;
 use crate::wait::{PATIENCE, until, within_patience};
 
@@ -272,4 +273,23 @@ async fn pools_networks_and_rules_are_checked() {
     let answer = master.api.put("/objects/network-pools/a", &spec).await;
     assert!(answer.status == 409 && answer.text.contains("the master at 192.0.2.7"), "{answer:?}");
     master.stop().await;
+}
+
+#[tokio::test]
+async fn simulated_agents_open_all_streams() {
+    let home = Home::new();
+    let (master, [_, token]) = master(&home, &["--network-pool", "10.200.0.0/24"]).await;
+    let flags =
+        ["--master", &master.address(), "--join", &token, "--simulate=3", "--simulate-streams"];
+    let mut agents = agent(&home, "simulated", &flags).await;
+    for name in ["networks", "volumes", "CSI", "endpoints"] {
+        agents.process.logs(&format!("has its stream of {name}")).await;
+    }
+    until("three hosts with a subnet", async || {
+        let shown = master.api.get("/networks").await;
+        let hosts = list(&shown["hosts"]).iter();
+        let joined = hosts.filter(|it| it["connected"] == true && it["subnets"][0].is_string());
+        if joined.count() == 3 { Ok(()) } else { Err(shown) }
+    })
+    .await;
 }

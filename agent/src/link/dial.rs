@@ -19,7 +19,7 @@ use tonic::transport::{Channel, Endpoint};
 
 /// How a link connects. By default in plain text, the system chooses where from, and it waits for
 /// nobody.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Dialling {
     /// Who the agent is.
     pub(crate) identities: Option<Identities>,
@@ -41,7 +41,7 @@ impl Dialling {
     }
 
     /// Connects to a master. The error is for the log.
-    pub(super) async fn connect(&self, master: &str, within: Duration) -> Result<Channel, String> {
+    pub(crate) async fn connect(&self, master: &str, within: Duration) -> Result<Channel, String> {
         let _turn = self.turn().await;
         let identity = self.identities.as_ref().and_then(|identities| identities.borrow().clone());
         let connector = match &self.sessions {

@@ -21,6 +21,7 @@ mod pretend;
 
 mod api;
 mod effects;
+mod streams;
 
 pub use crate::simulation::flags::Flags;
 pub use crate::simulation::terms::{Simulation, Terms};

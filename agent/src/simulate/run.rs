@@ -35,7 +35,7 @@ use super::containers::Containers;
 use super::effects::{Ended, Performer};
 use super::herd::Herd;
 use super::log::HerdLog;
-use super::pretend;
+use super::{pretend, streams};
 use crate::api;
 use crate::background;
 use crate::config::{Config, OnShutdown};
@@ -234,7 +234,7 @@ fn recover(
     records.map(|records| Agent::recover(core.clone(), fresh(rng), records)).collect()
 }
 
-/// A link for each member, and the way to it.
+/// A link for each member, and the way to it. Its other streams end with it.
 fn links(
     config: &Config,
     hosts: &[Arc<Host>],
@@ -245,10 +245,20 @@ fn links(
     let source = Some(config.ip).filter(|ip| !ip.is_unspecified());
     let one = |host: &Arc<Host>| {
         let masters = Masters::new(config.masters.clone());
+        let known = masters.follow();
         let (link, handle) = Link::new(masters, Arc::clone(host), StdRng::from_seed(fresh(rng)));
         let (identities, turns) = (Some(identities.clone()), Some(Arc::clone(&turns)));
         let sessions = Some(Sessions::default());
-        (link.dialling(Dialling { membership: None, identities, source, sessions, turns }), handle)
+        let dialling = Dialling { membership: None, identities, source, sessions, turns };
+        if config.simulation.as_ref().is_some_and(|it| it.opens_streams) {
+            tokio::spawn(streams::keep(
+                Arc::clone(host),
+                link.registration(),
+                known,
+                dialling.clone(),
+            ));
+        }
+        (link.dialling(dialling), handle)
     };
     hosts.iter().map(one).unzip()
 }

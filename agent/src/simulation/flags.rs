@@ -54,4 +54,8 @@ pub struct Flags {
         requires = "agents"
     )]
     pub kill_delay: String,
+
+    /// Also open the streams of networks, volumes and endpoints, as real agents do. Each agent takes a subnet.
+    #[arg(long = "simulate-streams", env = "MEROS_SIMULATE_STREAMS", requires = "agents")]
+    pub opens_streams: bool,
 }

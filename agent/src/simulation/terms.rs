@@ -16,6 +16,8 @@ pub struct Simulation {
     pub agents: u32,
     /// How their tasks behave.
     pub terms: Terms,
+    /// Whether they open the streams of networks, volumes and endpoints.
+    pub opens_streams: bool,
 }
 
 /// How a pretended task behaves.
@@ -44,7 +46,7 @@ impl Simulation {
                 .map_err(|error| bad("simulate-failure-rate", error))?,
             kill_delay: span("simulate-kill-delay", &flags.kill_delay)?,
         };
-        Ok(Some(Self { agents, terms }))
+        Ok(Some(Self { agents, terms, opens_streams: flags.opens_streams }))
     }
 }
 
