@@ -10,40 +10,8 @@ use meros_runtime::http::endpoint_of;
 /// Followed by a role.
 pub(crate) const QUOTA_OF: &str = "/quota/";
 
-/// Declares routes: `Name = "path"`.
-macro_rules! routes {
-    (with_all_below { $($tree:ident = $root:literal,)* } exact { $($name:ident = $path:literal,)* }) => {
-        /// Features with a crate have their own lists: see [`has_endpoint`].
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum Route {
-            $($tree,)*
-            $($name,)*
-        }
-
-        /// As in Mesos, these also answer all paths below them.
-        const WITH_ALL_BELOW: &[&str] = &[$($root),*];
-
-        impl Route {
-            /// `path` may be any alias.
-            pub(crate) fn of(path: &str) -> Option<Self> {
-                match canonical(path) {
-                    $($root => Some(Self::$tree),)*
-                    $($path => Some(Self::$name),)*
-                    _ => None,
-                }
-            }
-
-            pub(crate) const fn path(self) -> &'static str {
-                match self {
-                    $(Self::$tree => $root,)*
-                    $(Self::$name => $path,)*
-                }
-            }
-        }
-    };
-}
-
-routes! {
+// Features with a crate have their own lists: see `has_endpoint`.
+meros_runtime::routes! {
     with_all_below {
         Operator = "/api/v1",
         Scheduler = "/api/v1/scheduler",
@@ -103,6 +71,13 @@ routes! {
         Services = "/services",
         SignIn = "/sign-in",
         Why = "/why",
+    }
+}
+
+impl Route {
+    /// `path` may be any alias.
+    pub(crate) fn of(path: &str) -> Option<Self> {
+        Self::at(canonical(path))
     }
 }
 

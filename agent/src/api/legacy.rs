@@ -7,59 +7,36 @@ use meros_runtime::logging;
 use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, lacks};
-use super::{Api, Request, containers, metrics, model};
-
-/// Whether a path is one of those, so that another method than GET is refused and not unknown.
-pub(super) fn is_endpoint(path: &[&str]) -> bool {
-    matches!(
-        path,
-        ["health" | "version" | "state" | "flags" | "metrics" | "containers" | "plugins"]
-            | ["metrics", "snapshot"]
-            | ["monitor", "statistics"]
-            | ["system", "stats"]
-            | ["logging", "toggle"]
-            | ["files", "browse" | "changes" | "read" | "download" | "debug"]
-            | ["containerizer", "debug"]
-    )
-}
+use super::{Api, Request, Route, containers, metrics, model};
 
 impl Api {
-    pub(super) async fn legacy(&self, path: &[&str], request: &Request) -> Answer {
-        if !is_endpoint(path) {
-            let refusal = format!("There is no {} here", request.path);
-            return Answer::text(StatusCode::NOT_FOUND, refusal);
-        }
-        let asked = match path {
-            ["flags" | "plugins"] => Some(Action::ViewFlags),
-            ["metrics" | "monitor" | "logging" | "containers", ..] | [_, "debug"] => {
-                Some(Action::GetEndpoint)
-            }
-            // Others leave out the objects that the caller may not see.
-            _ => None,
+    pub(super) async fn legacy(&self, route: Route, request: &Request) -> Answer {
+        let asked = match route {
+            Route::Flags | Route::Plugins => Some(Action::ViewFlags),
+            // `/state` leaves out the objects that the caller may not see.
+            Route::Health | Route::State | Route::SystemStats | Route::Version => None,
+            _ => Some(Action::GetEndpoint),
         };
-        let name = match path {
-            // Both forms of the same numbers have one permission.
-            ["metrics", ..] => "/metrics/snapshot".to_owned(),
-            path => format!("/{}", path.join("/")),
-        };
+        // Both forms of the same numbers have one permission.
+        let name = if route == Route::Metrics { Route::MetricsSnapshot } else { route }.path();
         if let Some(action) = asked
-            && !self.may(request, action, &Object::Path(&name))
+            && !self.may(request, action, &Object::Path(name))
         {
             return lacks(action, "read this endpoint");
         }
-        if let (["metrics", "snapshot"], Err(error)) =
-            (path, meros_runtime::metrics::check_timeout(&request.query))
+        if let (Route::MetricsSnapshot, Err(error)) =
+            (route, meros_runtime::metrics::check_timeout(&request.query))
         {
             return Answer::text(StatusCode::BAD_REQUEST, error);
         }
         let callback = request.query.get("jsonp");
-        match path {
-            ["health"] => Answer::empty(StatusCode::OK),
-            ["logging", "toggle"] => self.toggle_logging(request),
-            ["system", "stats"] => Answer::json(&meros_runtime::metrics::system_stats(), callback),
-            ["version"] => Answer::json(&version(), callback),
-            ["flags"] => Answer::json(&json!({ "flags": self.flags() }), callback),
-            ["plugins"] => {
+        match route {
+            Route::Health => Answer::empty(StatusCode::OK),
+            Route::LoggingToggle => self.toggle_logging(request),
+            Route::SystemStats => Answer::json(&meros_runtime::metrics::system_stats(), callback),
+            Route::Version => Answer::json(&version(), callback),
+            Route::Flags => Answer::json(&json!({ "flags": self.flags() }), callback),
+            Route::Plugins => {
                 let mut all = self.plugins.health();
                 all.extend(self.volumes.iter().flat_map(|it| it.csi_drivers().health()));
                 Answer::json(&json!({ "plugins": all }), callback)
@@ -69,26 +46,26 @@ impl Api {
                     Ok(view) => view,
                     Err(busy) => return busy,
                 };
-                match path {
-                    ["state"] => {
+                match route {
+                    Route::State => {
                         let viewer = self.viewer(request);
                         let state = model::state(&self.host, &view, self.flags(), &viewer);
                         Answer::json(&state, callback)
                     }
-                    ["containers"] => {
+                    Route::Containers => {
                         let all = self.containers(request, &view, false).await;
                         let launched = self.launched_list(request).await;
                         Answer::json(&containers::list(&all, launched), callback)
                     }
-                    ["monitor", "statistics"] => {
+                    Route::MonitorStatistics => {
                         let all = self.containers(request, &view, false).await;
                         Answer::json(&containers::statistics(&all), callback)
                     }
-                    ["files", "debug"] => Answer::json(&self.attached(&view), callback),
-                    ["containerizer", "debug"] => {
+                    Route::FilesDebug => Answer::json(&self.attached(&view), callback),
+                    Route::ContainerizerDebug => {
                         Answer::json(&containers::pending(&view), callback)
                     }
-                    ["metrics", "snapshot"] => {
+                    Route::MetricsSnapshot => {
                         let flat: Map<String, Value> = self
                             .numbers(&view)
                             .into_iter()

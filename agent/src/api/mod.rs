@@ -18,6 +18,7 @@ mod legacy;
 mod metrics;
 mod model;
 mod operator;
+mod paths;
 mod pulls;
 mod reads;
 mod serve;
@@ -51,16 +52,19 @@ use meros_agent_storage::volumes::Volumes;
 use meros_plugin_api::authn::Realm;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
-use meros_runtime::http::{Query, endpoint_of, media, percent_decoded};
+use meros_runtime::http::{Query, media};
 use meros_runtime::runner::RunnerMetrics;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::executor::streams::Streams;
+use paths::canonical;
 use tokenless::Tokenless;
 use viewer::Viewer;
 
 pub(crate) use answer::Answer;
+pub(crate) use paths::Route;
+pub use paths::has_endpoint;
 pub(crate) use serve::{Answers, ForExecutors, serve};
 pub(crate) use target::ContainerAccess;
 
@@ -181,13 +185,13 @@ impl Api {
 
     /// The answer to a request; never an error, since a caller must get something.
     pub(crate) async fn answer(&self, mut request: Request) -> Answer {
-        let path = plain(&request.path, self.host.number);
-        let path: Vec<&str> = path.iter().map(String::as_str).collect();
+        let path = canonical(&request.path, self.host.number);
+        let route = Route::at(&path);
         let admitted = self.authenticate(&path, &mut request);
-        let may_change = match path[..] {
+        let may_change = match route {
             // The calls of executors are too many for the audit log.
-            ["api", "v1", "executor"] | ["health" | "version"] => false,
-            ["logging", "toggle"] => !request.raw_query.is_empty(),
+            Some(Route::Executor | Route::Health | Route::Version) => false,
+            Some(Route::LoggingToggle) => !request.raw_query.is_empty(),
             _ => !request.method.is_safe(),
         };
         let mut entry = self.guard.audit(audit::Request {
@@ -203,7 +207,7 @@ impl Api {
             headers: &request.headers,
         });
         let answer = match admitted {
-            Ok(()) => self.read_and_route(&path, &mut request).await,
+            Ok(()) => self.read_and_route(route, &mut request).await,
             Err(refusal) => refusal,
         };
         if let Some(call) = request.call.get() {
@@ -214,18 +218,19 @@ impl Api {
     }
 
     /// Applies the firewall rules, and authenticates the request's caller.
-    fn authenticate(&self, path: &[&str], request: &mut Request) -> Result<(), Answer> {
+    fn authenticate(&self, path: &str, request: &mut Request) -> Result<(), Answer> {
+        let route = Route::at(path);
         // An operator who has closed the way to run commands has closed these too.
-        let is_session = path.first() == Some(&"sessions");
+        let is_session = route.is_some_and(Route::is_session);
         let is_it = |closed: &String| {
-            let closed = plain(closed, self.host.number);
-            closed == path || is_session && closed == ["api", "v1"]
+            let closed = canonical(closed, self.host.number);
+            closed == path || is_session && closed == Route::Operator.path()
         };
         if self.disabled_endpoints.iter().any(is_it) {
             let refusal = format!("Endpoint '{}' is disabled", request.path);
             return Err(Answer::text(StatusCode::FORBIDDEN, refusal));
         }
-        let Some(realm) = realm_of(path, self.guard.is_cluster()) else { return Ok(()) };
+        let Some(realm) = realm_of(route, self.guard.is_cluster()) else { return Ok(()) };
         if realm == Realm::AgentExecutor && self.may_be_tokenless(request) {
             // Only its body says which executor it is from.
             return Ok(());
@@ -243,52 +248,66 @@ impl Api {
         !self.tokenless.is_empty() && request.header("authorization").is_none()
     }
 
-    async fn read_and_route(&self, path: &[&str], request: &mut Request) -> Answer {
+    async fn read_and_route(&self, route: Option<Route>, request: &mut Request) -> Answer {
         // That caller isn't authenticated yet.
-        if let Some(unread) = request.unread.take().filter(|_| path != ["volumes", "incoming"]) {
+        if let Some(unread) =
+            request.unread.take().filter(|_| route != Some(Route::VolumesIncoming))
+        {
             match unread.into_inner().unwrap_or_else(PoisonError::into_inner).await {
                 Ok(body) => request.body = body,
                 Err(error) => return serve::refusal(&error),
             }
         }
-        self.route(path, request).await
+        match route {
+            Some(route) => self.route(route, request).await.unwrap_or_else(|refusal| refusal),
+            None => {
+                Answer::text(StatusCode::NOT_FOUND, format!("There is no {} here", request.path))
+            }
+        }
     }
 
-    async fn route(&self, path: &[&str], request: &Request) -> Answer {
-        let reads = matches!(request.method, Method::GET | Method::HEAD);
-        match path {
-            ["api", "v1"] => self.operator(request).await,
-            ["api", "v1", "executor"] => self.executor(request).await,
-            ["docker-volume"] => {
-                Box::pin(self.docker_volume(request)).await.unwrap_or_else(|refusal| refusal)
-            }
-            ["api", "v1", "resource_provider"] => Answer::text(
+    async fn route(&self, route: Route, request: &Request) -> Result<Answer, Answer> {
+        Ok(match route {
+            Route::Operator => self.operator(request).await,
+            Route::Executor => self.executor(request).await,
+            Route::DockerVolume => Box::pin(self.docker_volume(request)).await?,
+            Route::ResourceProvider => Answer::text(
                 StatusCode::NOT_IMPLEMENTED,
                 "This agent takes no resource providers yet",
             ),
-            ["sessions", "backup"] => {
-                Box::pin(self.backup(request)).await.unwrap_or_else(|refusal| refusal)
+            Route::SessionsBackup => Box::pin(self.backup(request)).await?,
+            Route::SessionsCopyIn | Route::SessionsCopyOut | Route::SessionsPort => {
+                Box::pin(self.transfer(route.last_segment(), request)).await?
             }
-            ["sessions", kind @ ("copy-in" | "copy-out" | "port")] => {
-                Box::pin(self.transfer(kind, request)).await.unwrap_or_else(|refusal| refusal)
+            Route::SessionsVolumeIn | Route::SessionsVolumeOut => {
+                Box::pin(self.copy_volume(route.last_segment(), request)).await?
             }
-            ["sessions", kind @ ("volume-in" | "volume-out")] => {
-                Box::pin(self.copy_volume(kind, request)).await.unwrap_or_else(|refusal| refusal)
-            }
-            ["volumes", "incoming"] => {
-                Box::pin(self.receive_volume(request)).await.unwrap_or_else(|refusal| refusal)
-            }
-            known if legacy::is_endpoint(known) && !reads => {
+            Route::VolumesIncoming => Box::pin(self.receive_volume(request)).await?,
+            Route::Pulls => self.pulls(request),
+
+            // The rest is only read.
+            _ if !matches!(request.method, Method::GET | Method::HEAD) => {
                 let refusal = media::unexpected_method("GET", &request.method);
                 Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "GET, HEAD")
             }
-            ["pulls"] => self.pulls(request),
-            ["files", "browse"] => self.browse(request).await,
-            ["files", "read"] => self.read(request).await,
-            ["files", "changes"] => self.changes(request).await.unwrap_or_else(|refusal| refusal),
-            ["files", "download"] => self.download(request).await,
-            endpoint => self.legacy(endpoint, request).await,
-        }
+            Route::FilesBrowse => self.browse(request).await,
+            Route::FilesRead => self.read(request).await,
+            Route::FilesChanges => self.changes(request).await?,
+            Route::FilesDownload => self.download(request).await,
+            Route::ContainerizerDebug
+            | Route::Containers
+            | Route::FilesDebug
+            | Route::Flags
+            | Route::Health
+            | Route::LoggingToggle
+            | Route::Metrics
+            | Route::MetricsSnapshot
+            | Route::MonitorStatistics
+            | Route::Plugins
+            | Route::State
+            | Route::SystemStats
+            | Route::Version => self.legacy(route, request).await,
+        })
     }
 
     /// The core's state; the answer to give instead when it has no time.
@@ -327,98 +346,16 @@ impl Request {
 }
 
 /// The authentication realm of a path. `None`: it needs no authentication.
-fn realm_of(path: &[&str], is_cluster: bool) -> Option<Realm> {
-    Some(match path {
-        ["health"] => return None,
+fn realm_of(route: Option<Route>, is_cluster: bool) -> Option<Realm> {
+    let Some(route) = route else { return Some(Realm::AgentReadOnly) };
+    Some(match route {
+        Route::Health => return None,
         // The leader checks its ticket.
-        ["volumes", "incoming"] => return None,
-        ["version"] if !is_cluster => return None,
-        ["api", "v1", "executor"] => Realm::AgentExecutor,
-        ["api", "v1"] | ["logging", "toggle"] | ["sessions", ..] | ["docker-volume"] => {
-            Realm::AgentReadWrite
-        }
+        Route::VolumesIncoming => return None,
+        Route::Version if !is_cluster => return None,
+        Route::Executor => Realm::AgentExecutor,
+        Route::Operator | Route::LoggingToggle | Route::DockerVolume => Realm::AgentReadWrite,
+        _ if route.is_session() => Realm::AgentReadWrite,
         _ => Realm::AgentReadOnly,
     })
-}
-
-/// The endpoints of Mesos, which also answer all paths below them.
-const ENDPOINTS: &[&str] = &[
-    "api/v1",
-    "api/v1/executor",
-    "api/v1/resource_provider",
-    "containerizer/debug",
-    "containers",
-    "files/browse",
-    "files/debug",
-    "files/download",
-    "files/read",
-    "flags",
-    "health",
-    "logging/toggle",
-    "metrics/snapshot",
-    "monitor/statistics",
-    "state",
-    "system/stats",
-    "version",
-];
-
-/// Those that Mesos doesn't have.
-const OWN_ENDPOINTS: &[&str] = &[
-    "docker-volume",
-    "files/changes",
-    "metrics",
-    "pulls",
-    "sessions/backup",
-    "sessions/copy-in",
-    "sessions/copy-out",
-    "sessions/port",
-    "sessions/volume-in",
-    "sessions/volume-out",
-    "volumes/incoming",
-];
-
-/// Whether an agent answers at `path`, so that a firewall rule for it has an effect.
-pub fn has_endpoint(path: &str) -> bool {
-    let path = plain(path, 1).join("/");
-    [ENDPOINTS, OWN_ENDPOINTS].iter().any(|all| all.contains(&path.as_str()))
-}
-
-/// A path's parts without what makes no difference to the agent of this number.
-fn plain(path: &str, number: u32) -> Vec<String> {
-    let mut parts: Vec<String> =
-        path.split('/').filter(|part| !part.is_empty()).map(percent_decoded).collect();
-    if parts.first().is_some_and(|first| *first == format!("slave({number})")) {
-        parts.remove(0);
-    }
-    if let Some(last) = parts.last_mut()
-        && let Some(bare) = last.strip_suffix(".json")
-    {
-        *last = bare.to_owned();
-    }
-    if let Some(endpoint) = endpoint_of(&parts.join("/"), ENDPOINTS) {
-        return endpoint.split('/').map(str::to_owned).collect();
-    }
-    parts
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn old_and_new_forms_of_a_path_are_one() {
-        for path in [
-            "/state",
-            "/state/",
-            "/state.json",
-            "/slave(1)/state",
-            "/slave%281%29/state.json/",
-            "//slave(1)//state",
-        ] {
-            assert_eq!(plain(path, 1), ["state"], "{path}");
-        }
-        assert_eq!(plain("/", 1), Vec::<String>::new());
-        assert_eq!(plain("/slave(2)/state", 2), ["state"]);
-        assert_eq!(plain("/slave(2)/state", 1), ["slave(2)", "state"]);
-    }
 }

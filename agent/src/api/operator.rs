@@ -17,6 +17,7 @@ use meros_runtime::logging;
 use super::answer::{Answer, lacks};
 use super::reads::Reader;
 use super::{Api, Request, containers};
+use crate::api::Route;
 
 /// What a call is written in, once the checks are passed that Mesos makes first of every call.
 pub(super) fn call_encoding(request: &Request) -> Result<Encoding, Answer> {
@@ -174,7 +175,7 @@ impl Api {
         let reader = Reader { host: &self.host, view: &view, viewer: self.viewer(request) };
         Ok(match asked {
             call::Type::GetMetrics => {
-                let endpoint = Object::Path("/metrics/snapshot");
+                let endpoint = Object::Path(Route::MetricsSnapshot.path());
                 if !self.may(request, Action::GetEndpoint, &endpoint) {
                     return Err(lacks(Action::GetEndpoint, "see the metrics"));
                 }

@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::answer::{invalid, lacks};
 use super::{Answer, Api, Request};
+use crate::api::Route;
 
 const FOLLOWERS_MAX: usize = 256;
 const PAUSE: Duration = Duration::from_millis(500);
@@ -38,7 +39,7 @@ impl Api {
             let refusal = media::unexpected_method("GET", &request.method);
             return Answer::text(StatusCode::METHOD_NOT_ALLOWED, refusal).with("allow", "GET");
         }
-        if !self.may(request, Action::GetEndpoint, &Object::Path("/containers")) {
+        if !self.may(request, Action::GetEndpoint, &Object::Path(Route::Containers.path())) {
             return lacks(Action::GetEndpoint, "read this endpoint");
         }
         let names = request.query.get("images").unwrap_or_default().split(',');

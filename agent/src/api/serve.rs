@@ -17,9 +17,10 @@ use warp::Filter;
 use warp::path::FullPath;
 
 use super::answer::Answer;
+use super::paths::{Route, canonical};
 use super::session_input::Records;
 use super::sessions::RECORDIO;
-use super::{Api, Request, plain};
+use super::{Api, Request};
 
 /// What answers requests: one agent, or the herd that it belongs to.
 pub(crate) trait Answers: Send + Sync + 'static {
@@ -44,7 +45,7 @@ pub(crate) struct ForExecutors(pub(crate) Arc<Api>);
 
 impl Answers for ForExecutors {
     async fn answer(&self, request: Request) -> Answer {
-        match plain(&request.path, self.0.host.number) == ["api", "v1", "executor"] {
+        match canonical(&request.path, self.0.host.number) == Route::Executor.path() {
             true => self.0.answer(request).await,
             false => Answer::empty(StatusCode::NOT_FOUND),
         }

@@ -10,7 +10,7 @@ use meros_runtime::tls::accept::Security;
 use tokio::net::{TcpListener, UnixListener};
 
 use super::upkeep::Upkeep;
-use crate::api::{self, Api, ForExecutors};
+use crate::api::{self, Api, ForExecutors, Route};
 use crate::config::Config;
 use crate::error::RunError;
 use crate::executor::socket;
@@ -60,7 +60,7 @@ impl Listeners {
 /// Executors are told an address without a scheme, and speak plain text to it. They may be on a bridge. Those
 /// that launch nested containers also use the operator API.
 fn needs_no_tls(path: &str, connection: &Connection) -> bool {
-    path == "/health"
-        || path.ends_with("/api/v1/executor")
-        || (connection.is_local && path.ends_with("/api/v1"))
+    path == Route::Health.path()
+        || path.ends_with(Route::Executor.path())
+        || (connection.is_local && path.ends_with(Route::Operator.path()))
 }

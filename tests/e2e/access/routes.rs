@@ -33,7 +33,7 @@ const ROUTERS: &[(&str, &[&str])] = &[
             "master/src/standby.rs",
         ],
     ),
-    ("agent", &["agent/src/api/mod.rs", "agent/src/api/legacy.rs"]),
+    ("agent", &["agent/src/api/paths.rs"]),
     ("marathon", &["marathon/src/api/routes.rs", "marathon/src/api/pages/mod.rs"]),
     (
         "batch",
