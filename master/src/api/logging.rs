@@ -13,6 +13,7 @@ use meros_runtime::logging;
 use warp::reply::Response;
 
 use crate::api::Api;
+use crate::paths::Route;
 
 pub(crate) fn set(api: &Api, caller: &Caller, set: &SetLoggingLevel) -> Response {
     let nanos = set.duration.as_ref().and_then(|duration| duration.nanoseconds);
@@ -24,7 +25,7 @@ pub(crate) fn set(api: &Api, caller: &Caller, set: &SetLoggingLevel) -> Response
 
 /// Handles `/logging/toggle?level=1&duration=5mins`. Without a query it returns the level.
 pub(crate) fn toggle(guard: &Guard, request: &Request) -> Response {
-    let endpoint = Object::Path("/logging/toggle");
+    let endpoint = Object::Path(Route::LoggingToggle.path());
     if !guard.permits(&request.caller, Action::GetEndpoint, endpoint) {
         return respond::text(
             StatusCode::FORBIDDEN,

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::context::{Context, framework_link, operator_call, short_id, size};
 use super::{charts, ports, tasks};
 use crate::api::drains;
+use crate::paths::Route;
 
 const STATES: &[&str] = &[
     "active",
@@ -129,7 +130,7 @@ pub(super) fn show(cx: &Context) -> Page {
         )
         .button(
             state == "draining" && may(Action::ReactivateAgent),
-            Button::new("Cancel drain", "POST", "/agents/cancel-drain")
+            Button::new("Cancel drain", "POST", Route::AgentsCancelDrain.path())
                 .body(json!({"agent_id": id.as_str()})),
         )
         .button(

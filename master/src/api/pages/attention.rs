@@ -15,6 +15,7 @@ use meros_web::{Link, cells, show};
 use super::agents;
 use super::context::Context;
 use crate::api::masters::view;
+use crate::paths::Route;
 
 /// Of each kind.
 const SHOWN_MAX: usize = 10;
@@ -58,8 +59,11 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
     };
     let pause = cx.api.objects.read(|it| it.table.pause_notice());
     add(pause.map(attention::of_pause), "/ui/masters", None);
-    if cx.api.guard.permits(&cx.request.caller, Action::GetEndpoint, Object::Path("/masters"))
-        && let Ok(members) = cx.api.masters.members()
+    if cx.api.guard.permits(
+        &cx.request.caller,
+        Action::GetEndpoint,
+        Object::Path(Route::Masters.path()),
+    ) && let Ok(members) = cx.api.masters.members()
     {
         for it in view(members, &cx.api.store.node().membership().borrow()).masters {
             add(attention::of_master(&it.address, it.active), "/ui/masters", None);

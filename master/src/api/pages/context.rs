@@ -22,6 +22,7 @@ use tokio::runtime::Handle;
 
 use super::remote::Remote;
 use crate::api::context::Api;
+use crate::paths::Route;
 
 pub(super) struct Context {
     pub(super) api: Arc<Api>,
@@ -187,7 +188,7 @@ pub(super) fn size(resources: &Resources) -> String {
 
 /// A button for the call `name` of the operator API.
 pub(super) fn operator_call(label: &'static str, name: &str, arguments: &Value) -> Button {
-    Button::new(label, "POST", "/api/v1")
+    Button::new(label, "POST", Route::Operator.path())
         .body(json!({"type": name.to_ascii_uppercase(), name: arguments}))
 }
 

@@ -9,6 +9,7 @@ use meros_web::{Button, Page, cells, show};
 use serde_json::json;
 
 use super::context::{Context, framework_link};
+use crate::paths::Route;
 
 pub(super) fn list(cx: &Context) -> Page {
     if !(cx.may(Action::GetMaintenanceSchedule, Object::Any)
@@ -45,11 +46,15 @@ fn row(cx: &Context, view: &MaintenanceView, window: &Window, machine: &MachineI
         });
     let question = format!("Shut down the agents on {} and end their tasks?", name.trim());
     let (state, action, button) = match view.down.contains(machine) {
-        true => ("down", Action::StopMaintenance, Button::new("Bring up", "POST", "/machine/up")),
+        true => (
+            "down",
+            Action::StopMaintenance,
+            Button::new("Bring up", "POST", Route::MachineUp.path()),
+        ),
         false => (
             "scheduled",
             Action::StartMaintenance,
-            Button::new("Take down", "POST", "/machine/down").warn(question),
+            Button::new("Take down", "POST", Route::MachineDown.path()).warn(question),
         ),
     };
     let button = button.body(json!([{"hostname": machine.hostname(), "ip": machine.ip()}]));

@@ -7,9 +7,14 @@ use serde_json::json;
 
 use super::context::Context;
 use crate::api::masters::{Masters, view};
+use crate::paths::Route;
 
 pub(super) fn list(cx: &Context) -> Page {
-    if !cx.api.guard.permits(&cx.request.caller, Action::GetEndpoint, Object::Path("/masters")) {
+    if !cx.api.guard.permits(
+        &cx.request.caller,
+        Action::GetEndpoint,
+        Object::Path(Route::Masters.path()),
+    ) {
         return Page::error(StatusCode::FORBIDDEN, "You may not see the masters.");
     }
     let Masters { term, masters, .. } = match cx.api.masters.members() {
@@ -18,10 +23,10 @@ pub(super) fn list(cx: &Context) -> Page {
     };
     let voters = || masters.iter().filter(|it| it.role != "observer");
     let spare = voters().filter(|it| it.active).count().saturating_sub(voters().count() / 2 + 1);
-    let may_transfer = cx.may(Action::GetEndpoint, Object::Path("/masters/transfer"));
+    let may_transfer = cx.may(Action::GetEndpoint, Object::Path(Route::MastersTransfer.path()));
     let columns = ["Address", "Role", "State", "Entries behind", "Actions"];
     let table = cx.table("Masters", &columns).without_heading().rows(&masters, |master| {
-        let transfer = Button::new("Make leader", "POST", "/masters/transfer")
+        let transfer = Button::new("Make leader", "POST", Route::MastersTransfer.path())
             .body(json!({"master": master.id}))
             .ask(format!("Agents and frameworks move to {}. Tasks keep running.", master.address));
         cells![

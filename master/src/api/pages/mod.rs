@@ -40,6 +40,7 @@ use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use super::context::Api;
+use crate::paths::Route;
 use context::{Context, busy};
 use remote::Remote;
 
@@ -126,7 +127,7 @@ pub(crate) fn menu(api: &Api, request: &Request) -> Menu {
         (api.directory.has(MARATHON), &["Apps", "Deployments", "App events"]),
         (api.directory.has(BATCH), &["Jobs", "Runs"]),
         (api.guard.is_cluster() && sees_tokens, &["Tokens"]),
-        (may(Action::GetEndpoint, Object::Path("/masters")), &["Masters"]),
+        (may(Action::GetEndpoint, Object::Path(Route::Masters.path())), &["Masters"]),
         (may(Action::GetMaintenanceSchedule, Object::Any), &["Maintenance"]),
     ];
     let hidden = entries.into_iter().filter(|(is_shown, _)| !is_shown).flat_map(|it| it.1);
