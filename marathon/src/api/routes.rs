@@ -28,69 +28,65 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
     let method = if request.method == Method::HEAD { Method::GET } else { request.method.clone() };
     let segments = request.segments.clone();
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-    let get = method == Method::GET;
+    // An arm asks for its method only if its path matches.
+    let mut is_path_known = false;
+    let mut is = |wanted: Method| {
+        is_path_known = true;
+        method == wanted
+    };
     if !method.is_safe() {
         refuse_ambiguous_switches(&method, &segments, &request)?;
         api.term.await_namespaces(&request).await?;
     }
     match segments.as_slice() {
         _ if meros_service::pages::is_page(&request) => pages::answer(api, &request).await,
-        ["v2", "preview", kind] if method == Method::POST => {
-            preview::answer(api, &request, kind).await
-        }
-        ["ping"] if get => Ok(info::ping(&request)),
-        ["metrics"] if get => metrics::show(api, &request).await,
-        ["metrics", "prometheus"] if get => metrics::prometheus(api, &request).await,
+        ["v2", "preview", kind] if is(Method::POST) => preview::answer(api, &request, kind).await,
+        ["ping"] if is(Method::GET) => Ok(info::ping(&request)),
+        ["metrics"] if is(Method::GET) => metrics::show(api, &request).await,
+        ["metrics", "prometheus"] if is(Method::GET) => metrics::prometheus(api, &request).await,
         ["v2", "apps", rest @ ..] => route_apps(api, method, request, rest).await,
         ["v2", "groups", rest @ ..] => route_groups(api, method, request, rest).await,
-        ["v2", "members"] if method == Method::PATCH => members::patch(api, &request).await,
-        ["v2", "tasks"] if get => tasks::list(Arc::clone(api), request).await,
-        ["v2", "tasks", "delete"] if method == Method::POST => kills::many(api, &request).await,
-        ["v2", "relocations"] if get => relocations::find(api, &request).await,
-        ["v2", "orphans"] if get => orphans::find(api, &request).await,
-        ["v2", "orphans", "adopt"] if method == Method::POST => orphans::adopt(api, &request).await,
-        ["v2", "deployments"] if get => deployments::list(api, &request).await,
-        ["v2", "deployments", id] if method == Method::DELETE => {
+        ["v2", "members"] if is(Method::PATCH) => members::patch(api, &request).await,
+        ["v2", "tasks"] if is(Method::GET) => tasks::list(Arc::clone(api), request).await,
+        ["v2", "tasks", "delete"] if is(Method::POST) => kills::many(api, &request).await,
+        ["v2", "relocations"] if is(Method::GET) => relocations::find(api, &request).await,
+        ["v2", "orphans"] if is(Method::GET) => orphans::find(api, &request).await,
+        ["v2", "orphans", "adopt"] if is(Method::POST) => orphans::adopt(api, &request).await,
+        ["v2", "deployments"] if is(Method::GET) => deployments::list(api, &request).await,
+        ["v2", "deployments", id] if is(Method::DELETE) => {
             deployments::cancel(api, &request, id).await
         }
-        ["v2", "deployments", id, "resume"] if method == Method::POST => {
+        ["v2", "deployments", id, "resume"] if is(Method::POST) => {
             deployments::resume(api, &request, id).await
         }
-        ["v2", "revisions", id @ ..] if get => {
+        ["v2", "revisions", id @ ..] if is(Method::GET) => {
             revisions::list(api, &request, &ids::from_segments(id)).await
         }
-        ["v2", "rollbacks", id @ ..] if get => {
+        ["v2", "rollbacks", id @ ..] if is(Method::GET) => {
             revisions::preview(api, &request, &ids::from_segments(id)).await
         }
-        ["v2", "rollbacks", id @ ..] if method == Method::POST => {
+        ["v2", "rollbacks", id @ ..] if is(Method::POST) => {
             revisions::roll_back(api, &request, &ids::from_segments(id)).await
         }
-        ["v2", "statuses"] if get => statuses::list(Arc::clone(api), request).await,
-        ["v2", "space", namespace] if get => space::show(api, &request, namespace).await,
-        ["v2", "queue"] if get => queue::list(api, &request).await,
-        ["v2", "queue", id @ .., "delay"] if method == Method::DELETE => {
+        ["v2", "statuses"] if is(Method::GET) => statuses::list(Arc::clone(api), request).await,
+        ["v2", "space", namespace] if is(Method::GET) => {
+            space::show(api, &request, namespace).await
+        }
+        ["v2", "queue"] if is(Method::GET) => queue::list(api, &request).await,
+        ["v2", "queue", id @ .., "delay"] if is(Method::DELETE) => {
             queue::reset_delay(api, &request, &ids::from_segments(id)).await
         }
-        ["v2", "info"] if get => info::info(api, &request).await,
-        ["v2", "leader"] if get => info::leader(api, &request),
-        ["v2", "leader"] if method == Method::DELETE => info::abdicate(api, &request),
-        ["v2", "plugins"] if get => Ok(info::plugins(api)),
-        ["v2", "events"] if get => events::stream(api, &request).await,
+        ["v2", "info"] if is(Method::GET) => info::info(api, &request).await,
+        ["v2", "leader"] if is(Method::GET) => info::leader(api, &request),
+        ["v2", "leader"] if is(Method::DELETE) => info::abdicate(api, &request),
+        ["v2", "plugins"] if is(Method::GET) => Ok(info::plugins(api)),
+        ["v2", "events"] if is(Method::GET) => events::stream(api, &request).await,
         ["v2", "pods", rest @ ..] => pods::route(api, &method, request, &rest.join("/")).await,
         ["v2", "pods::status"] => pods::route(api, &method, request, "::status").await,
-        ["config"] if get => info::config(api, &request),
-        ["logging"] if get => logging::show(api, &request),
-        ["logging"] if method == Method::POST => logging::set(api, &request),
-        ["ping" | "metrics" | "config" | "logging"]
-        | ["v2", "deployments", _, "resume"]
-        | ["metrics", "prometheus"]
-        | ["v2", "tasks" | "deployments" | "queue" | "info" | "leader" | "plugins" | "events"]
-        | ["v2", "statuses" | "members" | "orphans" | "relocations"]
-        | ["v2", "orphans", "adopt"]
-        | ["v2", "tasks", "delete"]
-        | ["v2", "deployments" | "space", _]
-        | ["v2", "revisions" | "rollbacks", ..]
-        | ["v2", "queue", _, .., "delay"] => Err(method_not_allowed(&method)),
+        ["config"] if is(Method::GET) => info::config(api, &request),
+        ["logging"] if is(Method::GET) => logging::show(api, &request),
+        ["logging"] if is(Method::POST) => logging::set(api, &request),
+        _ if is_path_known => Err(method_not_allowed(&method)),
         _ => Err(unknown_path(&request)),
     }
 }
