@@ -8,6 +8,7 @@ use std::thread;
 
 use meros_cli::{Api, Cluster, Failure, errln, outln};
 use meros_master::backup::{self, RecoveryKey};
+use meros_proto::error_code::ErrorCode;
 use meros_runtime::{text_file, whole_file};
 use meros_sdk::http::Method;
 use rustix::process::{Gid, Uid, geteuid};
@@ -82,7 +83,7 @@ pub(crate) async fn new_recovery_key(flags: NewKey) -> Result<(), Failure> {
         serde_json::json!({"public_key": key.recipient().to_string(), "replace": flags.replace});
     let master = Api::master(&flags.cluster.master);
     master.call(Method::POST, "/masters/recovery-key", Some(&order)).await.map_err(|failure| {
-        match failure.to_string().contains("already") {
+        match failure.has_code(ErrorCode::RecoveryKeyExists) {
             true => failure
                 .hint("--replace creates another one; earlier backups still need the previous one"),
             false => failure,

@@ -16,6 +16,7 @@ use meros_master_term::callers::{Admitted, grpc_status};
 use meros_master_term::request::is_read;
 use meros_plugin_api::authn::Realm;
 use meros_proto::caller::Caller;
+use meros_runtime::http::with_code;
 use meros_runtime::server::Connection;
 use meros_runtime::tls::Party;
 use tonic::Status;
@@ -189,7 +190,7 @@ fn refuse<T>(request: &Request<T>, refusal: &Refusal) -> Response<Body> {
         };
         return status.into_http();
     }
-    let mut response = text(refusal.status(), refusal.to_string());
+    let mut response = with_code(text(refusal.status(), refusal.to_string()), refusal.code());
     if let Some((name, Ok(value))) = refusal.header().map(|(name, it)| (name, it.try_into())) {
         response.headers_mut().insert(name, value);
     }

@@ -18,7 +18,9 @@ use meros_master_term::request::{self, Request, is_read};
 use meros_master_term::respond;
 use meros_objects::Policy;
 use meros_plugin_api::authz::{Action, Object};
+use meros_proto::error_code::ErrorCode;
 use meros_runtime::client::role::RoleClient;
+use meros_runtime::http::with_code;
 use warp::Filter;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
@@ -66,7 +68,10 @@ impl Standby {
         }
         match &*self.leader.borrow() {
             Some(leader) => redirect(&leader.public, &request),
-            None => respond::text(StatusCode::SERVICE_UNAVAILABLE, "No leader elected"),
+            None => with_code(
+                respond::text(StatusCode::SERVICE_UNAVAILABLE, "No leader elected"),
+                ErrorCode::NoLeader,
+            ),
         }
     }
 

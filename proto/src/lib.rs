@@ -57,6 +57,7 @@ pub mod task_state;
 
 pub mod caller;
 pub mod cluster_version;
+pub mod error_code;
 pub mod machine;
 pub mod record;
 pub mod subscription;

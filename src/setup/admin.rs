@@ -6,6 +6,7 @@ use std::path::Path;
 use meros_access::api_token;
 use meros_cli::{Api, Failure, JoinTokens};
 use meros_master::backup::RecoveryKey;
+use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -96,12 +97,7 @@ impl Admin {
             .post("/masters/recovery-key", json!({"public_key": key.recipient().to_string()}))
             .await
         {
-            Err(failure)
-                if failure.has_status(StatusCode::CONFLICT)
-                    && failure.what().contains("already") =>
-            {
-                Ok(false)
-            }
+            Err(failure) if failure.has_code(ErrorCode::RecoveryKeyExists) => Ok(false),
             taken => taken.map(|()| true),
         }
     }

@@ -7,6 +7,7 @@ use futures_util::StreamExt;
 use http::header::CONTENT_ENCODING;
 use http::{HeaderName, HeaderValue, StatusCode};
 use meros_plugin_api::authz::Action;
+use meros_proto::error_code::{ERROR_HEADER, ErrorCode};
 use meros_runtime::files::Download;
 use meros_runtime::http::{gzip, jsonp};
 use tokio::sync::mpsc;
@@ -79,6 +80,11 @@ impl Answer {
     /// The same with one more header.
     pub(crate) fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
+        self
+    }
+
+    pub(super) fn with_code(mut self, code: Option<ErrorCode>) -> Self {
+        self.headers.extend(code.map(|it| (ERROR_HEADER, it.name().to_owned())));
         self
     }
 

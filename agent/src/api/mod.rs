@@ -238,7 +238,8 @@ impl Api {
         let caller =
             self.guard.authenticate(realm, request.header("authorization"), request.caller.peer);
         request.caller = caller.map_err(|refusal| {
-            let answer = Answer::text(refusal.status(), refusal.to_string());
+            let answer =
+                Answer::text(refusal.status(), refusal.to_string()).with_code(refusal.code());
             refusal.header().into_iter().fold(answer, |answer, (name, it)| answer.with(name, it))
         })?;
         Ok(())

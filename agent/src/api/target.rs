@@ -10,6 +10,7 @@ use meros_agent_core::view::View;
 use meros_namespaces::may_be_confined;
 use meros_plugin_api::authz::{Action, Object};
 use meros_plugin_api::container_runtime::ContainerRuntime;
+use meros_proto::error_code::ErrorCode;
 use meros_proto::ids::ContainerId;
 use meros_proto::resources::Resources;
 use meros_proto::v1;
@@ -60,7 +61,8 @@ impl Api {
             _ if caller.principal.is_some() || access.is_anonymous_allowed => Ok((access, id)),
             _ => Err(forbidden(
                 "run commands in containers: the agent needs --authenticate_http_readwrite or --anonymous-exec",
-            )),
+            )
+            .with_code(Some(ErrorCode::AnonymousExec))),
         }
     }
 

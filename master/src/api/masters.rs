@@ -18,10 +18,12 @@ use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_master_term::trust;
 use meros_plugin_api::authz::{Action, Object};
+use meros_proto::error_code::ErrorCode;
 use meros_proto::raft::Change;
 use meros_proto::raft::change::Kind;
 use meros_proto::versions::WARNING_HEADER;
 use meros_runtime::clock::Clock;
+use meros_runtime::http::with_code;
 use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
@@ -229,7 +231,12 @@ async fn set_recovery_key(api: &Api, order: RecoveryKeyOrder) -> Response {
     let order = TrustOrder::SetRecoveryKey(RecoveryKeySet { key, replaces: order.replace });
     match api.ask(true, |reply| Input::OrderTrust { reply, order }).await {
         Ok(Answer::Done) => respond::empty(StatusCode::OK),
-        Ok(Answer::Refused(why)) => respond::text(StatusCode::CONFLICT, why.to_string()),
+        Ok(Answer::Refused(why)) => {
+            let has_key =
+                api.masters.read_state(|it| it.state().recovery_key().is_some()).unwrap_or(false);
+            let code = has_key.then_some(ErrorCode::RecoveryKeyExists);
+            with_code(respond::text(StatusCode::CONFLICT, why.to_string()), code)
+        }
         answer => scheduler::respond_with(answer),
     }
 }

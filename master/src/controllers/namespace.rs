@@ -13,12 +13,14 @@ use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::{TRASH_SECONDS, Volume};
 use meros_objects::{Key, Kind, Object, Spec, Table, kinds};
+use meros_proto::error_code::ErrorCode;
 use meros_runtime::clock::Clock;
 use serde_json::json;
 
 use super::secret::remove_values;
 use super::user_group::members_of;
 use super::{Completion, Controller, Later, ObjectError, Transaction};
+use crate::namespaces::RESERVATION;
 
 /// The most namespaces.
 const NAMESPACES_MAX: usize = 10_000;
@@ -54,9 +56,12 @@ impl Controller for Namespaces {
                 return Ok(None);
             }
             match self.predecessor(&key).await? {
-                Some(found) => Err(ObjectError::Conflict(format!(
-                    "the {key} would take over {found}: adopt that, or choose another name"
-                ))),
+                Some(found) => Err(ObjectError::NamedConflict(
+                    ErrorCode::WouldTakeOver,
+                    format!(
+                        "the {key} would take over {found}: adopt that, or choose another name"
+                    ),
+                )),
                 None => Ok(None),
             }
         })
@@ -93,7 +98,11 @@ impl Controller for Namespaces {
             let rules = rules.ok_or_else(|| ObjectError::Missing(key.clone()))?;
             self.objects.read(|it| check_outside_members(&it.table, &key.name))?;
             if let Some(found) = self.secrets.ask_for_user(key).await? {
-                return Err(ObjectError::Conflict(format!("the {key} still has {found}")));
+                let message = format!("the {key} still has {found}");
+                return Err(match found.starts_with(RESERVATION) {
+                    true => ObjectError::NamedConflict(ErrorCode::HasReservation, message),
+                    false => ObjectError::Conflict(message),
+                });
             }
             let store = self.objects.store();
             for (name, _) in store.stores_of(&key.name).await?.iter().filter(|it| it.1 > 0) {
@@ -156,7 +165,10 @@ fn check_outside_members(table: &Table, name: &str) -> Result<(), ObjectError> {
         return Err(ObjectError::Conflict(format!("the {} is still open to it", it.key)));
     }
     match members_of(table, name).find(|it| it.namespace != name) {
-        Some(member) => Err(ObjectError::Conflict(format!("the {member} still has rights in it"))),
+        Some(member) => Err(ObjectError::NamedConflict(
+            ErrorCode::HasOutsideMembers,
+            format!("the {member} still has rights in it"),
+        )),
         None => Ok(()),
     }
 }

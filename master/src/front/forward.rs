@@ -15,7 +15,9 @@ use meros_master_term::directory::Route;
 use meros_master_term::log::raft::LeaderAddress;
 use meros_master_term::request::Request;
 use meros_master_term::respond;
+use meros_proto::error_code::ErrorCode;
 use meros_runtime::client::role::{self, Answer, Body, Peer, RoleClient, RoleError};
+use meros_runtime::http::with_code;
 use meros_runtime::tls::Party;
 use meros_web::front::MENU_HEADER;
 use tokio::time::{sleep, timeout};
@@ -47,7 +49,10 @@ pub(crate) async fn to_leader(
     // Two masters may take each other for the leader.
     let known = leader.borrow().clone().filter(|_| !request.headers.contains_key(VIA_STANDBY));
     let Some(current) = known else {
-        return respond::text(StatusCode::SERVICE_UNAVAILABLE, NO_MASTER);
+        return with_code(
+            respond::text(StatusCode::SERVICE_UNAVAILABLE, NO_MASTER),
+            ErrorCode::NoLeader,
+        );
     };
     let replaced = || {
         let (mut leader, address) = (leader.clone(), current.internal.clone());
@@ -83,10 +88,14 @@ pub(crate) async fn to_leader(
     };
     match sent {
         Ok(answer) => relay::response(&request, answer, route.audience, end()),
-        Err(RoleError::Broken(why)) if !request.method.is_safe() => {
-            respond::text(StatusCode::GATEWAY_TIMEOUT, format!("{TIMED_OUT} ({why})"))
-        }
-        Err(why) => respond::text(StatusCode::SERVICE_UNAVAILABLE, format!("{NO_MASTER} ({why})")),
+        Err(RoleError::Broken(why)) if !request.method.is_safe() => with_code(
+            respond::text(StatusCode::GATEWAY_TIMEOUT, format!("{TIMED_OUT} ({why})")),
+            ErrorCode::LeaderSilent,
+        ),
+        Err(why) => with_code(
+            respond::text(StatusCode::SERVICE_UNAVAILABLE, format!("{NO_MASTER} ({why})")),
+            ErrorCode::NoLeader,
+        ),
     }
 }
 
@@ -182,7 +191,10 @@ async fn to_framework(api: &Api, name: &str, target: &Target, mut request: Reque
             }
             Ok(answer) => return relay::response(&request, answer, route.audience, replaced()),
             Err(RoleError::Broken(why)) if !request.method.is_safe() => {
-                return unreachable(StatusCode::GATEWAY_TIMEOUT, format!("{TIMED_OUT} ({why})"));
+                return with_code(
+                    unreachable(StatusCode::GATEWAY_TIMEOUT, format!("{TIMED_OUT} ({why})")),
+                    ErrorCode::LeaderSilent,
+                );
             }
             Err(why) => why.to_string(),
         };
@@ -190,7 +202,7 @@ async fn to_framework(api: &Api, name: &str, target: &Target, mut request: Reque
             || timeout(ELECTION_WAIT, directory.moved(name, &route)).await.is_err()
         {
             let message = format!("Connection to leader refused. ({name}: {why})");
-            return unreachable(StatusCode::BAD_GATEWAY, message);
+            return with_code(unreachable(StatusCode::BAD_GATEWAY, message), ErrorCode::NoLeader);
         }
         found = directory.framework(name);
     }

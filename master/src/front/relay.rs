@@ -25,13 +25,14 @@ const HOP_BY_HOP: [&str; 7] =
 const HANDLED_HERE: [&str; 5] =
     ["authorization", "cookie", "origin", "sec-fetch-site", PROOF_HEADER];
 /// All that an agent may say. With others it could act on the cluster's origin in a browser.
-const OF_AGENTS: [&str; 10] = [
+const OF_AGENTS: [&str; 11] = [
     "allow",
     "content-encoding",
     "content-length",
     "content-range",
     "content-type",
     "message-content-type",
+    "meros-error",
     "meros-warning",
     "retry-after",
     "vary",

@@ -5,6 +5,9 @@ use meros_objects::kinds::namespace::{of_principal, of_role};
 use meros_proto::resources::Role;
 use meros_proto::task_state::is_terminal;
 
+/// Begins that kind of occupant. Masters of all releases send each other only the description.
+pub(crate) const RESERVATION: &str = "a reservation";
+
 /// Describes something in the roles of `name`, or with one of its principals. Tasks that have ended count only for a
 /// new namespace, whose members could read their sandboxes.
 pub(crate) fn occupant(snapshot: &Snapshot, name: &str, is_new: bool) -> Option<String> {
@@ -27,7 +30,7 @@ pub(crate) fn occupant(snapshot: &Snapshot, name: &str, is_new: bool) -> Option<
     for agent in &snapshot.agents {
         let all = agent.spec.resources.iter().filter(|it| is_new || it.is_dynamically_reserved());
         if all.filter_map(|it| it.reserved_role()).any(is_own) {
-            return Some(format!("a reservation on the agent {}", agent.id));
+            return Some(format!("{RESERVATION} on the agent {}", agent.id));
         }
     }
     let has_quota = snapshot.roles.iter().any(|it| it.role.as_str() == name && it.quota.is_some());

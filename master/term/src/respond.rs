@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures_util::stream;
 use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, VARY};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
-use meros_runtime::http::{gzip, media};
+use meros_proto::error_code::ErrorCode;
+use meros_runtime::http::{gzip, media, with_code};
 use warp::Reply;
 use warp::reply::Response;
 
@@ -37,21 +38,27 @@ pub struct Rejection {
     status: StatusCode,
     message: String,
     allow: Option<&'static str>,
+    code: Option<ErrorCode>,
 }
 
 impl Rejection {
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), allow: None }
+        Self { status, message: message.into(), allow: None, code: None }
+    }
+
+    #[must_use]
+    pub fn with_code(self, code: ErrorCode) -> Self {
+        Self { code: Some(code), ..self }
     }
 
     /// 405 with an `Allow` header.
     pub fn method(allowed: &'static str, received: &Method) -> Self {
         let message = media::unexpected_method(allowed, received);
-        Self { status: StatusCode::METHOD_NOT_ALLOWED, message, allow: Some(allowed) }
+        Self { allow: Some(allowed), ..Self::new(StatusCode::METHOD_NOT_ALLOWED, message) }
     }
 
     pub fn into_response(self) -> Response {
-        let response = text(self.status, self.message);
+        let response = with_code(text(self.status, self.message), self.code);
         match self.allow {
             Some(allowed) => with_header(response, ALLOW, HeaderValue::from_static(allowed)),
             None => response,

@@ -17,7 +17,7 @@ use meros_runtime::tls::identity::{Identities, Identity};
 use serde::{Deserialize, Serialize};
 
 use crate::Subject;
-use crate::refusal::WRONG_CREDENTIALS;
+use crate::refusal::{CLOCKS_DIFFER, WRONG_CREDENTIALS};
 
 pub(crate) const PREFIX: &str = "mra_";
 /// Keeps these signatures apart from others of the same key.
@@ -126,7 +126,7 @@ impl Statement {
             return Err("The assertion is for another role or agent");
         }
         if self.issued > now + skew || self.issued.saturating_add(lifetime + skew) < now {
-            return Err("The assertion has expired, or the hosts' clocks differ");
+            return Err(CLOCKS_DIFFER);
         }
         Ok(self.subject)
     }

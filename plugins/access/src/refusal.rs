@@ -1,10 +1,12 @@
 //! The ways in which authentication fails.
 
 use http::StatusCode;
+use meros_proto::error_code::ErrorCode;
 
 use crate::failures;
 
 pub(crate) const WRONG_CREDENTIALS: &str = "Missing or wrong credentials";
+pub(crate) const CLOCKS_DIFFER: &str = "The assertion has expired, or the hosts' clocks differ";
 
 /// Why a request has no caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,6 +36,14 @@ impl Refusal {
             Self::NoPrincipal => StatusCode::FORBIDDEN,
             Self::TooManyFailures => StatusCode::TOO_MANY_REQUESTS,
             Self::CutOff => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::CutOff => Some(ErrorCode::NoLeader),
+            Self::Unauthenticated { reason: CLOCKS_DIFFER, .. } => Some(ErrorCode::ClocksDiffer),
+            _ => None,
         }
     }
 

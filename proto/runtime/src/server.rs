@@ -19,6 +19,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use meros_proto::error_code::ErrorCode;
 use meros_proto::versions::SERVER_HEADER;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -30,6 +31,7 @@ use tower::{Service, ServiceExt};
 use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::http::browser::{BrowserPolicy, Verdict};
+use crate::http::with_code;
 use crate::revocation::Revocation;
 use crate::tls::Party;
 use crate::tls::accept::{Opened, PlainException, Security, TLS_REQUIRED, open};
@@ -415,7 +417,10 @@ async fn answer(
         (transport, request.extensions().get())
         && !is_allowed(request.uri().path(), connection)
     {
-        return Ok(text_answer(StatusCode::BAD_REQUEST, TLS_REQUIRED));
+        return Ok(with_code(
+            text_answer(StatusCode::BAD_REQUEST, TLS_REQUIRED),
+            ErrorCode::TlsRequired,
+        ));
     }
     // HTTP/2 has the host in the URI.
     if let Some(host) = request.uri().authority().and_then(|it| it.as_str().parse().ok()) {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 use meros_draft::Mistake;
+use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
@@ -17,12 +18,15 @@ pub const EXIT_FAILED: u8 = 1;
 pub struct Failure {
     /// That of the role's answer, if it answered.
     status: Option<StatusCode>,
+    code: Option<ErrorCode>,
     what: String,
     faults: Vec<Fault>,
     hint: Option<String>,
     pub(crate) exit_code: u8,
     /// The server gave no answer, so a later attempt may work.
     pub(crate) is_unanswered: bool,
+    /// The command has only given up waiting.
+    pub(crate) is_timeout: bool,
 }
 
 /// What a role found wrong with one field of a request.
@@ -37,11 +41,13 @@ impl Failure {
     pub fn new(what: impl Into<String>) -> Self {
         Self {
             status: None,
+            code: None,
             what: what.into(),
             faults: Vec::new(),
             hint: None,
             exit_code: EXIT_FAILED,
             is_unanswered: false,
+            is_timeout: false,
         }
     }
 
@@ -75,6 +81,14 @@ impl Failure {
         Self { is_unanswered: true, ..self }
     }
 
+    pub(crate) fn timed_out(self) -> Self {
+        Self { is_timeout: true, ..self }
+    }
+
+    pub(crate) fn with_code(self, code: Option<ErrorCode>) -> Self {
+        Self { code, ..self }
+    }
+
     /// Adds a hint unless there is one.
     pub fn or_hint(self, hint: impl Into<String>) -> Self {
         if self.hint.is_some() { self } else { self.hint(hint) }
@@ -103,6 +117,10 @@ impl Failure {
     /// Whether the role answered with `status`.
     pub fn has_status(&self, status: StatusCode) -> bool {
         self.status == Some(status)
+    }
+
+    pub fn has_code(&self, code: ErrorCode) -> bool {
+        self.code == Some(code)
     }
 
     /// Names the faulty fields as `name` does; those that it doesn't know keep their paths.

@@ -10,6 +10,7 @@ use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::JobSpec;
 use meros_batch_core::{Batch, Refusal};
 use meros_plugin_api::authz::Action::{DeleteRunSpec, UpdateRunSpec, ViewRunSpec, ViewSystem};
+use meros_proto::error_code::ErrorCode;
 use meros_service::event_hub::Subscription;
 use meros_service::http::{ApiError, Reply, render};
 use serde_json::{Value, json};
@@ -30,10 +31,8 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
         ("PUT", ["jobs", id]) => put(cx, id).await,
         ("DELETE", ["jobs", id]) => {
             let force = cx.request.query.flag("force", false);
-            cx.with_job(Native, DeleteRunSpec, id, move |batch, id| {
-                Ok(batch.delete_job(id, force)?)
-            })
-            .await?;
+            cx.with_job(Native, DeleteRunSpec, id, move |batch, id| delete(batch, id, force))
+                .await?;
             Ok(Reply::empty(StatusCode::NO_CONTENT))
         }
         ("POST", ["jobs", id, verb @ ("suspend" | "resume")]) => {
@@ -129,6 +128,15 @@ async fn show(cx: Context<'_>, id: &str) -> Outcome {
         .with_job(Native, ViewRunSpec, id, |batch, id| Ok(JobView::of(batch, batch.job(id)?)))
         .await?;
     Ok(Reply::ok(&view.to_json()))
+}
+
+fn delete(batch: &mut Batch, id: &str, force: bool) -> Outcome<()> {
+    batch.delete_job(id, force).map_err(|refusal| match refusal {
+        Refusal::Conflict(why) if !batch.children(id).is_empty() => {
+            ApiError::Named(StatusCode::CONFLICT, ErrorCode::HasDependents, why).into()
+        }
+        other => other.into(),
+    })
 }
 
 /// What a namespace's jobs use of the store.

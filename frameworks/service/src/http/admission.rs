@@ -125,7 +125,10 @@ impl Admission {
             Refusal::NoPrincipal => {
                 ApiError::Message(StatusCode::UNAUTHORIZED, "Missing or wrong credentials".into())
             }
-            refusal => ApiError::Message(refusal.status(), refusal.to_string()),
+            refusal => match refusal.code() {
+                Some(code) => ApiError::Named(refusal.status(), code, refusal.to_string()),
+                None => ApiError::Message(refusal.status(), refusal.to_string()),
+            },
         })?;
         Ok((caller, self.in_progress.try_acquire().map_err(|_| ApiError::overloaded())?))
     }

@@ -4,6 +4,7 @@
 //! next host for ever. So a client's mistake is never a 5xx, and 503 is kept for a full inbox.
 
 use http::StatusCode;
+use meros_proto::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::json::Faults;
@@ -26,6 +27,9 @@ pub enum ApiError {
     /// Any other: a status and a message.
     #[error("{1}")]
     Message(StatusCode, String),
+    /// The same, of a kind that clients treat specially.
+    #[error("{2}")]
+    Named(StatusCode, ErrorCode, String),
 }
 
 impl ApiError {
@@ -69,7 +73,15 @@ impl ApiError {
         match self {
             Self::NotJson(_) => StatusCode::BAD_REQUEST,
             Self::WrongShape(_) | Self::NotValid(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::Body(status, _) | Self::Message(status, _) => *status,
+            Self::Body(status, _) | Self::Message(status, _) | Self::Named(status, ..) => *status,
+        }
+    }
+
+    /// The code to answer with.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Named(_, code, _) => Some(*code),
+            _ => None,
         }
     }
 
@@ -82,7 +94,7 @@ impl ApiError {
                 json!({"message": message, "details": details(faults)})
             }
             Self::Body(_, body) => body.clone(),
-            Self::Message(..) => json!({"message": message}),
+            Self::Message(..) | Self::Named(..) => json!({"message": message}),
         }
     }
 }

@@ -9,6 +9,7 @@ use futures_util::Stream;
 use http::header::{ACCEPT, CONTENT_TYPE, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use meros_proto::caller::Caller;
+use meros_proto::error_code::ERROR_HEADER;
 use meros_runtime::http::{self as shell_http, BodyError, Query, percent_decoded};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -202,7 +203,11 @@ impl Reply {
 
 impl From<ApiError> for Reply {
     fn from(error: ApiError) -> Self {
-        Self::json(error.status(), &error.body())
+        let reply = Self::json(error.status(), &error.body());
+        match error.code() {
+            Some(code) => reply.with_header(HeaderName::from_static(ERROR_HEADER), code.name()),
+            None => reply,
+        }
     }
 }
 

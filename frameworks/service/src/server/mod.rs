@@ -17,6 +17,7 @@ use meros_access::Guard;
 use meros_access::audit::{self, Kind};
 use meros_proto::caller::Caller;
 use meros_runtime::http::browser::BrowserPolicy;
+use meros_runtime::http::with_code;
 use meros_runtime::server::{self, Connection, Listener};
 use meros_runtime::tls::accept::Security;
 use tokio::task::JoinHandle;
@@ -238,5 +239,5 @@ fn refuse(error: ApiError) -> Response {
         let challenge = http::HeaderValue::from_static("Basic realm=\"Mesosphere\"");
         response.headers_mut().insert(http::header::WWW_AUTHENTICATE, challenge);
     }
-    response
+    with_code(response, error.code())
 }

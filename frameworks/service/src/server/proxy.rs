@@ -11,6 +11,7 @@ use http::header::{
     UPGRADE,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use meros_proto::error_code::ErrorCode;
 use meros_runtime::client::role::{self, Answer, Peer, RoleError};
 use meros_runtime::http::browser::SEC_FETCH_SITE;
 use meros_runtime::server::Connection;
@@ -53,7 +54,7 @@ pub(super) struct Forwarded<'a> {
 
 /// 502: there is no leader.
 pub(super) fn no_leader() -> ApiError {
-    bad_gateway("Could not determine the current leader")
+    unsent("Could not determine the current leader")
 }
 
 /// Forwards a request to the process at `leader`.
@@ -95,7 +96,7 @@ pub(super) async fn forward(
     let answer = answer.map_err(|_| timed_out())?.map_err(|error| {
         debug!(%error, "the leader did not answer");
         match error {
-            RoleError::Connect(_) => bad_gateway("Connection to leader refused."),
+            RoleError::Connect(_) => unsent("Connection to leader refused."),
             RoleError::Broken(_) => {
                 bad_gateway("Failed to successfully establish a connection to the leader.")
             }
@@ -145,7 +146,15 @@ fn redirect(url: &str) -> Response {
 }
 
 fn timed_out() -> ApiError {
-    ApiError::Message(StatusCode::GATEWAY_TIMEOUT, "Connection to leader timed out.".to_owned())
+    ApiError::Named(
+        StatusCode::GATEWAY_TIMEOUT,
+        ErrorCode::LeaderSilent,
+        "Connection to leader timed out.".to_owned(),
+    )
+}
+
+fn unsent(message: &str) -> ApiError {
+    ApiError::Named(StatusCode::BAD_GATEWAY, ErrorCode::NoLeader, message.to_owned())
 }
 
 fn bad_gateway(message: &str) -> ApiError {

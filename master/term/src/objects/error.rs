@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use meros_objects::Key;
+use meros_proto::error_code::ErrorCode;
 use tonic::{Code, Status};
 
 use crate::respond::Rejection;
@@ -17,6 +18,9 @@ pub enum ObjectError {
     /// The request is valid, but not with the objects that exist.
     #[error("{0}")]
     Conflict(String),
+    /// The same, of a kind that clients treat specially.
+    #[error("{1}")]
+    NamedConflict(ErrorCode, String),
     /// A change may have been committed nevertheless.
     #[error("{0}")]
     Unavailable(String),
@@ -40,6 +44,9 @@ impl From<ObjectError> for Rejection {
             ObjectError::Forbidden(_) => StatusCode::FORBIDDEN,
             ObjectError::Missing(_) => StatusCode::NOT_FOUND,
             ObjectError::Conflict(_) => StatusCode::CONFLICT,
+            ObjectError::NamedConflict(code, message) => {
+                return Self::new(StatusCode::CONFLICT, message).with_code(code);
+            }
             ObjectError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, error.to_string())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use meros_proto::error_code::{ERROR_HEADER, ErrorCode};
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
 use rustls::{CipherSuite, ServerConfig};
@@ -173,10 +174,10 @@ pub(crate) async fn open(mut stream: TcpStream, security: &Security) -> io::Resu
     stream.peek(&mut first).await?;
     if first != [HANDSHAKE] {
         if security.tls_only && security.exception.is_none() {
-            let length = TLS_REQUIRED.len();
+            let (length, code) = (TLS_REQUIRED.len(), ErrorCode::TlsRequired.name());
             let refusal = format!(
                 "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\
-                 content-length: {length}\r\n\r\n{TLS_REQUIRED}"
+                 {ERROR_HEADER}: {code}\r\ncontent-length: {length}\r\n\r\n{TLS_REQUIRED}"
             );
             stream.write_all(refusal.as_bytes()).await?;
             stream.shutdown().await?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use meros_access::Audience;
+use meros_proto::error_code::ErrorCode;
 use meros_proto::versions::WARNING_HEADER;
 use meros_sdk::http::{HeaderMap, HttpError, Method, Response, StatusCode, Streaming};
 use meros_web::front::{FORWARDS_HEADER, PEER_HEADER, UNREACHABLE_HEADER};
@@ -16,7 +17,7 @@ use serde_json::Value;
 use super::credential::{Credential, PASSWORD_VARIABLE as CREDENTIAL, TOKEN_VARIABLE};
 use super::front::Implied;
 use super::learned::MastersOfMarathon;
-use super::servers::{Request, SendError, Servers, is_loopback};
+use super::servers::{Request, SendError, Servers, code_of, is_loopback};
 use crate::failure::Failure;
 use crate::output::terminal::escape;
 
@@ -208,7 +209,7 @@ impl Api {
 
     /// For the failure to find a task.
     pub(crate) fn noting_hidden_tasks(&self, failure: Failure) -> Failure {
-        match self.is_authenticated() && failure.to_string().starts_with("no task") {
+        match self.is_authenticated() {
             true => failure.hint(format!(
                 "`meros task list --all` lists those that you may view. {TASK_RIGHTS}"
             )),
@@ -366,13 +367,14 @@ impl Api {
             }
         };
         self.keep_warnings(&answer.headers);
+        let code = code_of(&answer);
         match answer.status {
             _ if answer.header(UNREACHABLE_HEADER).is_some() => {
                 Err(Failure::new(format!("{} can't be reached: {}", self.role, answer.text())).unanswered())
             }
             StatusCode::UNAUTHORIZED if matches!(self.credential, Some(Credential::Token(_))) => {
                 Err(self.rejected(&answer).hint(match self.audience.get() {
-                    _ if answer.text().contains("clocks differ") => "the hosts' clocks must be within 30 s: run an NTP client on each",
+                    _ if code == Some(ErrorCode::ClocksDiffer) => "the hosts' clocks must be within 30 s: run an NTP client on each",
                     _ if answer.header(PEER_HEADER).is_some() => "start it with --access cluster",
                     Some(Audience::Master) if Path::new(CLUSTER_SETTINGS).exists() => "the token is wrong, expired or removed; `meros login` begins a new session, and `sudo meros init` on a server replaces the administrator's token",
                     Some(Audience::Master) => "the token is wrong, expired or removed, or the master lacks --access cluster; `meros login` begins a new session",
@@ -395,7 +397,7 @@ impl Api {
             )
             .hint(format!("set {CREDENTIAL}=PRINCIPAL:SECRET in the environment, or {TOKEN_VARIABLE}"))),
             // No credential helps with an agent that authenticates nobody.
-            StatusCode::FORBIDDEN if String::from_utf8_lossy(&answer.body).contains("--anonymous-exec") => {
+            StatusCode::FORBIDDEN if code == Some(ErrorCode::AnonymousExec) => {
                 Err(self.rejected(&answer).hint(
                     "set one of them on the agent and restart it; the package takes MEROS_ANONYMOUS_EXEC=true in \
                      /etc/meros/agent.env, which is safe only while the agent listens on loopback",
@@ -416,7 +418,7 @@ impl Api {
                 let hint = format!("the ACLs of {} don't allow {method} {path} with this credential", self.role);
                 Err(self.rejected(&answer).or_hint(hint))
             }
-            StatusCode::BAD_REQUEST if answer.text().contains("speaks TLS only") && self.lacks_context() => {
+            StatusCode::BAD_REQUEST if code == Some(ErrorCode::TlsRequired) && self.lacks_context() => {
                 Err(self.rejected(&answer).hint(NO_CONTEXT_HINT))
             }
             StatusCode::NOT_FOUND if request.path.starts_with("/objects/") && predates_objects(&answer) => {
@@ -436,7 +438,7 @@ impl Api {
             (None, "") => format!("{} answered {}", self.role, answer.status),
             (None, text) => format!("{} refused: {text}", self.role),
         };
-        Failure::from_answer(answer.status, what, &body)
+        Failure::from_answer(answer.status, what, &body).with_code(code_of(answer))
     }
 
     fn lacks_context(&self) -> bool {

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use meros_proto::error_code::{ERROR_HEADER, ErrorCode};
 use meros_runtime::host_name;
 use meros_runtime::sync::lock;
 use meros_sdk::http::{HttpClient, HttpError, Limits, Method, Response, StatusCode, Streaming};
@@ -23,18 +24,6 @@ const PROBE_PAUSE: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const REDIRECTS_MAX: usize = 3;
 const REFUSAL_BYTES_MAX: usize = 16 << 20;
-
-/// Answers that mean that nothing was done for lack of a leader, so any request can be repeated.
-const NO_LEADER: [&str; 5] = [
-    "has no contact with the others",
-    "No leader elected",
-    "doesn't lead the state store",
-    "Could not determine the current leader",
-    "Connection to leader refused",
-];
-
-/// A standby's answer if its leader is silent. A change may have taken effect.
-const SILENT_LEADER: &str = "Connection to leader timed out";
 
 /// The servers that have answered no probe of this command, which may make several [`Servers`] for one role.
 static SILENT: Mutex<Vec<String>> = Mutex::new(Vec::new());
@@ -277,13 +266,17 @@ impl SendError {
         match self {
             Self::Unreachable(_) => false,
             Self::LeaderUnreachable(_) | Self::Silent(_) => true,
-            Self::Refused(answer) => {
-                let of_reads = request.method.is_safe().then_some(&SILENT_LEADER);
-                answer.status.is_server_error()
-                    && NO_LEADER.iter().chain(of_reads).any(|text| answer.text().contains(text))
-            }
+            Self::Refused(answer) => match code_of(answer) {
+                Some(ErrorCode::NoLeader) => true,
+                Some(ErrorCode::LeaderSilent) => request.method.is_safe(),
+                _ => false,
+            },
         }
     }
+}
+
+pub(super) fn code_of(answer: &Response) -> Option<ErrorCode> {
+    ErrorCode::of(answer.status.as_u16(), answer.header(ERROR_HEADER), &answer.text())
 }
 
 pub(super) fn is_loopback(address: &str) -> bool {

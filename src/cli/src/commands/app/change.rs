@@ -172,7 +172,9 @@ impl Change {
             tokio::time::timeout(limit, crate::output::print::with_progress("deploying", waiting))
                 .await;
         let is_done = result.map_err(|_| {
-            follower.giving_up(&format!("not as requested after {}", spans::text(limit)))
+            follower
+                .giving_up(&format!("not as requested after {}", spans::text(limit)))
+                .timed_out()
         })??;
         if is_done {
             let addresses =

@@ -55,7 +55,7 @@ pub(super) async fn run(scope: Scope, names: &[String], change: Change) -> Resul
 
 /// A removal that takes too long has no use for the advice for updates.
 fn explain_wait(failure: Failure) -> Failure {
-    match failure.to_string().starts_with("not as requested") {
+    match failure.is_timeout {
         true => failure.hint(
             "the removal goes on. It waits for grace periods, and for agents that don't answer: `meros agent list` shows \
              them, and `meros agent drain --gone HOST` gives one up",

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use meros_draft::json::items;
+use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -190,7 +191,7 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
             let removed =
                 change(Method::DELETE, &name.job, &format!("?force={force}"), "removed").await;
             removed.map_err(|failure| match failure.has_status(StatusCode::CONFLICT) {
-                true if failure.to_string().contains(" depends on ") => {
+                true if failure.has_code(ErrorCode::HasDependents) => {
                     failure.or_hint("remove that job first, or change its `after`")
                 }
                 true if !force => failure.or_hint("wait for them, or stop them with --force"),

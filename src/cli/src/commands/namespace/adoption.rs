@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use meros_namespaces::{Namespace, Privilege};
-use meros_sdk::http::{Method, StatusCode};
+use meros_proto::error_code::ErrorCode;
+use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::contents::{Addresses, Contents, items, text};
@@ -59,9 +60,7 @@ pub(super) async fn create(
     for failure in &contents.failures {
         errln!("warning: apps or jobs with this name may exist: {}", failure.what());
     }
-    let hinted = |it: Failure| match it.has_status(StatusCode::CONFLICT)
-        && it.what().contains("take over")
-    {
+    let hinted = |it: Failure| match it.has_code(ErrorCode::WouldTakeOver) {
         true => it.hint(ADOPT),
         false => it,
     };

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use meros_namespaces::Namespace;
 use meros_objects::kinds;
+use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -61,7 +62,7 @@ pub(super) async fn remove(
     loop {
         match master.call(Method::DELETE, &path, None).await {
             Err(failure) if is_occupied(&failure) && Instant::now() < deadline => {
-                if failure.what().contains("a reservation") {
+                if failure.has_code(ErrorCode::HasReservation) {
                     release(&master, name).await?;
                 }
                 tokio::time::sleep(PAUSE).await;
@@ -91,7 +92,7 @@ pub(super) async fn release_name(name: &str, addresses: Addresses<'_>) -> Result
 }
 
 fn is_occupied(failure: &Failure) -> bool {
-    failure.has_status(StatusCode::CONFLICT) && !failure.what().contains("has rights")
+    failure.has_status(StatusCode::CONFLICT) && !failure.has_code(ErrorCode::HasOutsideMembers)
 }
 
 async fn remove_group(contents: &Contents, name: &str) -> Result<(), Failure> {
