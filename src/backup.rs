@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::thread;
 
+use meros_api::masters::RecoveryKeyOrder;
 use meros_cli::{Api, Cluster, Failure, errln, outln};
 use meros_master::backup::{self, RecoveryKey};
 use meros_proto::error_code::ErrorCode;
@@ -79,8 +80,10 @@ pub(crate) async fn backup(flags: Backup) -> Result<(), Failure> {
 /// Creates a recovery key, and gives the cluster its public half.
 pub(crate) async fn new_recovery_key(flags: NewKey) -> Result<(), Failure> {
     let key = RecoveryKey::generate();
-    let order =
-        serde_json::json!({"public_key": key.recipient().to_string(), "replace": flags.replace});
+    let order = serde_json::json!(RecoveryKeyOrder {
+        public_key: key.recipient().to_string(),
+        replace: flags.replace
+    });
     let master = Api::master(&flags.cluster.master);
     master.call(Method::POST, "/masters/recovery-key", Some(&order)).await.map_err(|failure| {
         match failure.has_code(ErrorCode::RecoveryKeyExists) {

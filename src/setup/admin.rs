@@ -1,14 +1,13 @@
 //! What set-up asks of the masters, as the cluster's administrator. Each call is one attempt, and can be repeated.
 
-use std::net::SocketAddr;
 use std::path::Path;
 
 use meros_access::api_token;
-use meros_cli::{Api, Failure, JoinTokens};
+use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RecoveryKeyOrder};
+use meros_cli::{Api, Failure, join_token};
 use meros_master::backup::RecoveryKey;
 use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::host;
@@ -21,38 +20,6 @@ pub(super) struct Admin {
     /// As `--master` takes them.
     pub(super) servers: String,
     api: Api,
-}
-
-#[derive(Deserialize)]
-pub(super) struct Masters {
-    pub(super) masters: Vec<Master>,
-    /// The ids of removed masters that the state store still counts.
-    #[serde(default)]
-    pub(super) leaving: Vec<String>,
-}
-
-#[derive(Deserialize)]
-pub(super) struct Master {
-    pub(super) id: String,
-    pub(super) address: String,
-    role: String,
-    pub(super) active: bool,
-}
-
-impl Master {
-    pub(super) fn leads(&self) -> bool {
-        self.role == "leader"
-    }
-
-    pub(super) fn votes(&self) -> bool {
-        self.role != "observer"
-    }
-}
-
-impl Masters {
-    pub(super) fn at(&self, address: SocketAddr) -> Option<&Master> {
-        self.masters.iter().find(|it| it.address == address.to_string())
-    }
 }
 
 /// The API of this host's master, with its key. `None` unless `init` or `join` has made the host a server.
@@ -84,19 +51,18 @@ impl Admin {
 
     /// `order` is `transfer` or `remove`.
     pub(super) async fn order(&self, order: &str, master: &Master) -> Result<(), Failure> {
-        self.post(&format!("/masters/{order}"), json!({"master": master.id})).await
+        self.post(&format!("/masters/{order}"), json!(MemberOrder { master: master.id.clone() }))
+            .await
     }
 
     pub(super) async fn join_tokens(&self) -> Result<JoinTokens, Failure> {
-        JoinTokens::ask(&self.api, JoinTokens::TTL, false).await
+        join_token::ask(&self.api, join_token::TTL, false).await
     }
 
     /// Whether the cluster has taken `key`, which it does if it has no other.
     pub(super) async fn offer_recovery_key(&self, key: &RecoveryKey) -> Result<bool, Failure> {
-        match self
-            .post("/masters/recovery-key", json!({"public_key": key.recipient().to_string()}))
-            .await
-        {
+        let order = RecoveryKeyOrder { public_key: key.recipient().to_string(), replace: false };
+        match self.post("/masters/recovery-key", json!(order)).await {
             Err(failure) if failure.has_code(ErrorCode::RecoveryKeyExists) => Ok(false),
             taken => taken.map(|()| true),
         }

@@ -7,10 +7,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use meros_agent::Inventory;
+use meros_api::masters::{Master, Masters};
 use meros_cli::{Failure, errln, outln};
 use rustix::process::{Signal, kill_process};
 
-use super::admin::{Admin, Master, Masters};
+use super::admin::Admin;
 use super::flags::Leave;
 use super::host::{self, Mark, at};
 use super::role::Role;

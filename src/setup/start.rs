@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use meros_agent::host_probes;
-use meros_cli::{Failure, JoinTokens, errln, outln};
+use meros_cli::{Failure, errln, join_token, outln};
 use meros_master::backup::RecoveryKey;
 use meros_runtime::tls::certificate::agent_name;
 use meros_runtime::tls::connect::MasterConnector;
@@ -348,7 +348,7 @@ impl Start<'_> {
             }
             Ok((admin.masters().await?, admin.join_tokens().await?))
         };
-        let (masters, tokens): (_, JoinTokens) = self.until(Role::Master, ask).await?;
+        let (masters, tokens) = self.until(Role::Master, ask).await?;
         let authority = host::identity_file(Role::Master)?.with_file_name(contexts::AUTHORITY);
         let authority = fs::read_to_string(&authority).map_err(at(&authority))?;
         host::write(&host::file(contexts::AUTHORITY), &authority, 0o644)?;
@@ -367,7 +367,7 @@ impl Start<'_> {
                 address.ip()
             );
         }
-        tokens.print();
+        join_token::print(&tokens);
         // Last, and printed at once: no later run can show it.
         let key = RecoveryKey::generate();
         if self.until(Role::Master, async || admin.offer_recovery_key(&key).await).await? {

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use http::{HeaderValue, Method, StatusCode};
 use meros_access::not_authorized;
+use meros_api::masters::{
+    JoinTokens, Master, Masters, MemberOrder, RecoveryKeyOrder, RenewedAuthority, TokenOrder,
+};
 use meros_master_backup as backup;
 use meros_master_core::registry::ops::RecoveryKeySet;
 use meros_master_core::registry::{Rejected, Trust};
@@ -24,7 +27,6 @@ use meros_proto::raft::change::Kind;
 use meros_proto::versions::WARNING_HEADER;
 use meros_runtime::clock::Clock;
 use meros_runtime::http::with_code;
-use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler, upgrade};
@@ -32,65 +34,6 @@ use crate::paths::Route;
 
 /// The longest lifetime of an expiring join token.
 const TOKEN_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
-
-#[derive(Serialize)]
-pub(super) struct Masters {
-    pub(super) term: u64,
-    pub(super) masters: Vec<Master>,
-    /// The IDs of removed masters that the state store's group still counts.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    leaving: Vec<String>,
-}
-
-#[derive(Serialize)]
-pub(super) struct Master {
-    /// A string, because many JSON parsers lose digits of 64-bit numbers.
-    pub(super) id: String,
-    pub(super) address: String,
-    pub(super) role: &'static str,
-    /// Whether it was heard from recently.
-    pub(super) active: bool,
-    /// Entries of the registry's log that it isn't known to have.
-    pub(super) lag: u64,
-}
-
-#[derive(Deserialize)]
-struct MemberOrder {
-    /// An ID or address.
-    master: String,
-}
-
-#[derive(Deserialize)]
-struct TokenOrder {
-    /// Whether to revoke the previous tokens.
-    #[serde(default)]
-    change: bool,
-    /// How long the tokens are valid. `None`: until they are changed.
-    ttl_seconds: Option<u64>,
-}
-
-#[derive(Deserialize)]
-struct RecoveryKeyOrder {
-    public_key: String,
-    #[serde(default)]
-    replace: bool,
-}
-
-/// Join tokens, each with the addresses of masters.
-#[derive(Serialize)]
-struct JoinTokens {
-    master: String,
-    agent: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires: Option<String>,
-}
-
-/// The response to `/masters/renew-ca`.
-#[derive(Serialize)]
-struct RenewedAuthority {
-    /// When the last certificates of the previous authority expire.
-    former_until: Option<String>,
-}
 
 pub(crate) async fn answer(api: &Api, route: Route, mut request: Request) -> Response {
     if !api.guard.permits(&request.caller, Action::GetEndpoint, Object::Path(route.path())) {
@@ -281,7 +224,8 @@ pub(super) fn view(members: Members, store_members: &Membership) -> Masters {
             (true, _) => "leader",
             (false, true) => "standby",
             (false, false) => "observer",
-        },
+        }
+        .to_owned(),
         active: it.is_active,
         lag: last.saturating_sub(it.matched),
     };

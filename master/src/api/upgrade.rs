@@ -1,48 +1,22 @@
 //! `GET /masters/upgrade` shows what an upgrade waits for, and `POST /masters/finalize` ends it.
 
 use http::StatusCode;
+use meros_api::masters::{FinalizeOrder, Pending, Upgrade};
 use meros_master_core::registry::VERSION;
 use meros_master_core::{Answer, Input, Snapshot};
 use meros_master_term::convert::kept;
 use meros_master_term::jsonp::json;
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
-use meros_proto::cluster_version::{ClusterVersion, Gate};
+use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::versions::MEROS_VERSION;
 use meros_web::front::Announcement;
-use serde::{Deserialize, Serialize};
 use warp::reply::Response;
 
 use crate::api::{Api, gateways, scheduler};
 
 /// How many processes a refusal names.
 const NAMED_MAX: usize = 10;
-
-#[derive(Serialize)]
-struct Upgrade {
-    /// The leading master's.
-    release: &'static str,
-    version: u32,
-    finalized: bool,
-    /// The features and protections that the cluster lacks until it is finalized.
-    waiting: Vec<&'static str>,
-    pending: Vec<Pending>,
-}
-
-/// A process that isn't known to run the leader's release.
-#[derive(Serialize)]
-struct Pending {
-    role: &'static str,
-    name: String,
-    reason: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct FinalizeOrder {
-    /// Whether to go on although agents, gateways or frameworks are pending.
-    force: bool,
-}
 
 pub(super) async fn show(api: &Api, request: &Request) -> Result<Response, Rejection> {
     let upgrade = read(api, request).await?;
@@ -86,7 +60,11 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
     let mut pending = Vec::new();
     if api.masters.membership().borrow().registry_version < VERSION {
         let reason = "runs an earlier release, or hasn't answered yet".to_owned();
-        pending.push(Pending { role: "master", name: "at least one".to_owned(), reason });
+        pending.push(Pending {
+            role: "master".to_owned(),
+            name: "at least one".to_owned(),
+            reason,
+        });
     }
     pending.extend(pending_agents(&snapshot));
     pending.extend(pending_frameworks(&snapshot));
@@ -95,10 +73,10 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
         pending.extend(pending_gateways(api, request).await?);
     }
     Ok(Upgrade {
-        release: MEROS_VERSION,
+        release: MEROS_VERSION.to_owned(),
         version: version.0,
         finalized: version >= ClusterVersion::LATEST,
-        waiting: version.closed_gates().map(Gate::description).collect(),
+        waiting: version.closed_gates().map(|gate| gate.description().to_owned()).collect(),
         pending,
     })
 }
@@ -106,12 +84,12 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
 fn pending_agents(snapshot: &Snapshot) -> impl Iterator<Item = Pending> {
     let registered = snapshot.agents.iter().filter_map(|agent| {
         let name = agent.spec.hostname.to_string();
-        Pending::unless_upgraded("agent", name, agent.spec.release.as_deref())
+        unless_upgraded("agent", name, agent.spec.release.as_deref())
     });
     let recovered = snapshot.recovered_agents.iter().map(|agent| &agent.id);
     let absent = recovered.chain(snapshot.unreachable_agents.iter().map(|(id, _)| id));
     registered.chain(absent.map(|id| Pending {
-        role: "agent",
+        role: "agent".to_owned(),
         name: id.to_string(),
         reason: "is absent, so its release is unknown".to_owned(),
     }))
@@ -120,9 +98,10 @@ fn pending_agents(snapshot: &Snapshot) -> impl Iterator<Item = Pending> {
 async fn pending_gateways(api: &Api, request: &Request) -> Result<Vec<Pending>, Rejection> {
     gateways::until_read(api).await?;
     let view = api.gateways.view(&api.guard, &request.caller, None).ok_or_else(gateways::unread)?;
-    let pending = view.gateways.into_iter().filter_map(|gateway| {
-        Pending::unless_upgraded("gateway", gateway.hostname, Some(&gateway.version))
-    });
+    let pending = view
+        .gateways
+        .into_iter()
+        .filter_map(|gateway| unless_upgraded("gateway", gateway.hostname, Some(&gateway.version)));
     Ok(pending.collect())
 }
 
@@ -132,19 +111,17 @@ fn pending_frameworks(snapshot: &Snapshot) -> impl Iterator<Item = Pending> {
         let info = kept(&framework.spec.raw);
         Announcement::of(&info)?;
         let name = framework.spec.name.to_string();
-        Pending::unless_upgraded("framework", name, Announcement::release_of(&info))
+        unless_upgraded("framework", name, Announcement::release_of(&info))
     })
 }
 
-impl Pending {
-    fn unless_upgraded(role: &'static str, name: String, release: Option<&str>) -> Option<Self> {
-        let reason = match release {
-            Some(MEROS_VERSION) => return None,
-            Some(release) => format!("runs release {release:.32}"),
-            None => "runs an earlier release".to_owned(),
-        };
-        Some(Self { role, name, reason })
-    }
+fn unless_upgraded(role: &str, name: String, release: Option<&str>) -> Option<Pending> {
+    let reason = match release {
+        Some(MEROS_VERSION) => return None,
+        Some(release) => format!("runs release {release:.32}"),
+        None => "runs an earlier release".to_owned(),
+    };
+    Some(Pending { role: role.to_owned(), name, reason })
 }
 
 fn refusal(pending: &[Pending]) -> String {

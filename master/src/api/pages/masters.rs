@@ -1,12 +1,13 @@
 //! The masters, and how many more of them may fail.
 
 use http::StatusCode;
+use meros_api::masters::Masters;
 use meros_plugin_api::authz::{Action, Object};
 use meros_web::{Button, Page, cells, facts, show};
 use serde_json::json;
 
 use super::context::Context;
-use crate::api::masters::{Masters, view};
+use crate::api::masters::view;
 use crate::paths::Route;
 
 pub(super) fn list(cx: &Context) -> Page {
@@ -31,7 +32,7 @@ pub(super) fn list(cx: &Context) -> Page {
             .ask(format!("Agents and frameworks move to {}. Tasks keep running.", master.address));
         cells![
             master.address,
-            show::state(master.role),
+            show::state(&master.role),
             show::state(if master.active { "connected" } else { "disconnected" }),
             master.lag,
             show::list(

@@ -271,6 +271,16 @@ impl Api {
         serde_json::from_slice(&answer.body).map_err(|error| self.unexpected(path, error))
     }
 
+    /// Sends POST, and parses the answer.
+    pub(crate) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, Failure> {
+        let answer = self.send(Method::POST, path, body).await?;
+        serde_json::from_slice(&answer.body).map_err(|error| self.unexpected(path, error))
+    }
+
     /// Sends a call of the operator API of a master or an agent: `name` in lower case, with its message.
     pub(crate) async fn operator_call(&self, name: &str, message: Value) -> Result<Value, Failure> {
         let call = serde_json::json!({"type": name.to_uppercase(), name: message});

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use meros_api::masters::{JoinTokens, TokenOrder};
 use meros_proto::spans;
-use meros_sdk::http::Method;
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::client::addresses::Cluster;
@@ -34,44 +33,30 @@ enum Kind {
     Agent,
 }
 
-/// Tokens that expire, each with the addresses of all masters.
-#[derive(Deserialize)]
-pub struct JoinTokens {
-    pub master: String,
-    pub agent: String,
-    expires: Option<String>,
+pub const TTL: Duration = Duration::from_secs(24 * 3_600);
+
+/// Asks for tokens that expire. `change` revokes all earlier ones.
+pub async fn ask(master: &Api, ttl: Duration, change: bool) -> Result<JoinTokens, Failure> {
+    let order = json!(TokenOrder { change, ttl_seconds: Some(ttl.as_secs()) });
+    let tokens: JoinTokens = master.post("/masters/tokens", Some(&order)).await?;
+    let tokens = Some(tokens).filter(|it| it.expires.is_some());
+    tokens.ok_or_else(|| Failure::new("this needs release 0.3.0 or later on all masters"))
 }
 
-impl JoinTokens {
-    pub const TTL: Duration = Duration::from_secs(24 * 3_600);
-
-    /// `change` revokes all earlier ones.
-    pub async fn ask(master: &Api, ttl: Duration, change: bool) -> Result<Self, Failure> {
-        let order = json!({"change": change, "ttl_seconds": ttl.as_secs()});
-        let answer = master.call(Method::POST, "/masters/tokens", Some(&order)).await?;
-        let tokens = serde_json::from_value::<Self>(answer).ok().filter(|it| it.expires.is_some());
-        tokens.ok_or_else(|| Failure::new("this needs release 0.3.0 or later on all masters"))
-    }
-
-    pub fn print(&self) {
-        outln!("To add an agent, run on its host:\n\n    sudo meros join {}\n", self.agent);
-        outln!(
-            "To add a server (of three, one may fail):\n\n    sudo meros join {}\n",
-            self.master
-        );
-        let expires = self.expires.as_deref().unwrap_or_default();
-        outln!("These work until {expires}; `meros join-token` prints new ones.");
-    }
+pub fn print(tokens: &JoinTokens) {
+    outln!("To add an agent, run on its host:\n\n    sudo meros join {}\n", tokens.agent);
+    outln!("To add a server (of three, one may fail):\n\n    sudo meros join {}\n", tokens.master);
+    let expires = tokens.expires.as_deref().unwrap_or_default();
+    outln!("These work until {expires}; `meros join-token` prints new ones.");
 }
 
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.cluster.master);
-    let tokens =
-        JoinTokens::ask(&master, flags.ttl.unwrap_or(JoinTokens::TTL), flags.change).await?;
+    let tokens = ask(&master, flags.ttl.unwrap_or(TTL), flags.change).await?;
     match flags.kind {
         Some(Kind::Server) => outln!("{}", tokens.master),
         Some(Kind::Agent) => outln!("{}", tokens.agent),
-        None => tokens.print(),
+        None => print(&tokens),
     }
     Ok(())
 }

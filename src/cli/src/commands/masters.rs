@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use meros_draft::json::items;
+use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RenewedAuthority, TokenOrder};
 use meros_objects::Spec;
 use meros_objects::kinds::pause::Pause;
 use meros_sdk::http::Method;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::objects::Objects;
@@ -67,27 +66,6 @@ pub(crate) struct Which {
     cluster: Cluster,
 }
 
-#[derive(Deserialize)]
-struct Masters {
-    masters: Vec<Master>,
-}
-
-#[derive(Deserialize)]
-struct Master {
-    id: String,
-    address: String,
-    role: String,
-    active: bool,
-    lag: u64,
-}
-
-#[derive(Deserialize)]
-struct Invitations {
-    master: String,
-    agent: String,
-    expires: Option<String>,
-}
-
 /// Runs a subcommand.
 pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     let (path, which, done) = match order {
@@ -113,7 +91,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         names_of,
         confirmation,
     )?;
-    let (path, body) = (format!("/masters/{path}"), json!({ "master": found.id }));
+    let (path, body) = (format!("/masters/{path}"), json!(MemberOrder { master: found.id }));
     master.call(Method::POST, &path, Some(&body)).await?;
     outln!("master {} {done}", found.address);
     Ok(())
@@ -132,17 +110,15 @@ async fn resume(cluster: &Cluster) -> Result<(), Failure> {
 
 /// Shows the master that has this whole name. Returns whether there is one.
 pub(crate) async fn show(api: &Api, name: &str, format: Format) -> bool {
-    let all: Value = api.get("/masters").await.unwrap_or_default();
-    let read = |it| Some((it, Master::deserialize(it).ok()?));
-    let all = Vec::from_iter(items(&all["masters"]).filter_map(read));
-    let Some((shown, master)) = all.iter().find(|(_, it)| names_of(it).contains(&name)) else {
+    let all = api.get::<Masters>("/masters").await.unwrap_or_default().masters;
+    let Some(master) = all.iter().find(|it| names_of(it).contains(&name)) else {
         return false;
     };
     if format.is_data() {
-        format.print(shown);
+        format.print(&json!(master));
         return true;
     }
-    let leader = all.iter().find(|(_, it)| it.role == "leader" && it.id != master.id);
+    let leader = all.iter().find(|it| it.leads() && it.id != master.id);
     facts::print([
         ("master", master.address.clone()),
         ("id", master.id.clone()),
@@ -152,7 +128,7 @@ pub(crate) async fn show(api: &Api, name: &str, format: Format) -> bool {
             if master.active { "up" } else { "silent: it doesn't answer the leader" }.to_owned(),
         ),
         ("behind", format!("{} entries of the log", master.lag)),
-        ("leader", leader.map(|(_, it)| it.address.clone()).unwrap_or_default()),
+        ("leader", leader.map(|it| it.address.clone()).unwrap_or_default()),
     ]);
     true
 }
@@ -163,9 +139,10 @@ fn names_of(master: &Master) -> Vec<&str> {
 }
 
 async fn renew_authority(cluster: &Cluster) -> Result<(), Failure> {
-    let answer = Api::master(&cluster.master).call(Method::POST, "/masters/renew-ca", None).await?;
+    let answer: RenewedAuthority =
+        Api::master(&cluster.master).post("/masters/renew-ca", None).await?;
     outln!("the cluster has a new authority for certificates: make a backup that knows it");
-    if let Some(until) = answer["former_until"].as_str() {
+    if let Some(until) = answer.former_until {
         outln!("hosts that are away now have time to come back until {until}");
     }
     Ok(())
@@ -179,18 +156,17 @@ async fn tokens(
 ) -> Result<(), Failure> {
     let (api, body) = (
         Api::master(&cluster.master),
-        json!({ "change": change, "ttl_seconds": ttl.map(|it| it.as_secs()) }),
+        json!(TokenOrder { change, ttl_seconds: ttl.map(|it| it.as_secs()) }),
     );
-    let answer = api.call(Method::POST, "/masters/tokens", Some(&body)).await?;
-    if ttl.is_some() && answer["expires"].is_null() {
+    let answer: JoinTokens = api.post("/masters/tokens", Some(&body)).await?;
+    if ttl.is_some() && answer.expires.is_none() {
         return Err(Failure::new("tokens that expire need release 0.3.0 or later on all masters"));
     }
     if format.is_data() {
-        format.print(&answer);
+        format.print(&json!(answer));
         return Ok(());
     }
-    let Invitations { master, agent, expires } =
-        serde_json::from_value(answer).map_err(|error| Failure::new(error.to_string()))?;
+    let JoinTokens { master, agent, expires } = answer;
     outln!("On each host that is to join, run one of:\n");
     outln!("    meros master --join {master}\n    meros agent --join {agent}\n");
     if let Some(expires) = expires {

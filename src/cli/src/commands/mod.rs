@@ -17,7 +17,7 @@ pub(crate) mod gateway;
 mod identity_provider;
 mod init;
 pub(crate) mod job;
-pub(crate) mod join_token;
+pub mod join_token;
 mod joining;
 pub mod login;
 pub(crate) mod logs;

@@ -1,7 +1,7 @@
 //! `meros upgrade`: shows what an upgrade waits for, and finalizes it.
 
 use clap::ArgGroup;
-use meros_draft::json::{items, text};
+use meros_api::masters::{FinalizeOrder, Pending, Upgrade};
 use meros_objects::Spec;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_sdk::http::{Method, StatusCode};
@@ -36,13 +36,13 @@ pub(crate) struct Flags {
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.cluster.master);
     if flags.finalize {
-        let order = json!({"force": flags.force});
+        let order = json!(FinalizeOrder { force: flags.force });
         master.call(Method::POST, "/masters/finalize", Some(&order)).await.map_err(explain)?;
     }
-    let upgrade: Value = master.get("/masters/upgrade").await.map_err(explain)?;
+    let upgrade: Upgrade = master.get("/masters/upgrade").await.map_err(explain)?;
     match flags.format.is_data() {
-        true => flags.format.print(&upgrade),
-        false => print(&upgrade),
+        true => flags.format.print(&json!(upgrade)),
+        false => print(upgrade),
     }
     Ok(())
 }
@@ -66,20 +66,20 @@ fn explain(failure: Failure) -> Failure {
     }
 }
 
-fn print(upgrade: &Value) {
-    let is_finalized = upgrade["finalized"] == true;
+fn print(upgrade: Upgrade) {
+    let is_finalized = upgrade.finalized;
     let state = match is_finalized {
         true => "finalized",
         false => "not finalized: the previous release can still be started",
     };
     facts::print([
-        ("release", text(&upgrade["release"]).to_owned()),
+        ("release", upgrade.release),
         ("state", state.to_owned()),
-        ("waiting", Vec::from_iter(items(&upgrade["waiting"]).map(text)).join("\n")),
+        ("waiting", upgrade.waiting.join("\n")),
     ]);
     let mut table = Table::new(&["NOT UPGRADED", "NAME", "REASON"]);
-    for process in items(&upgrade["pending"]) {
-        table.row(["role", "name", "reason"].map(|key| text(&process[key]).to_owned()).into());
+    for Pending { role, name, reason } in upgrade.pending {
+        table.row(vec![role, name, reason]);
     }
     outln!();
     table.print(match is_finalized {

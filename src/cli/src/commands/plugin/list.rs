@@ -1,6 +1,7 @@
 //! `meros plugin list`: asks every master and agent, and the leaders of Marathon and the batch framework.
 
 use futures_util::{StreamExt, stream};
+use meros_api::masters::Masters;
 use meros_draft::json::{items, text};
 use meros_sdk::http::StatusCode;
 use serde_json::{Value, json};
@@ -87,8 +88,8 @@ async fn masters_and_agents(address: &str) -> Result<Vec<Server>, Failure> {
     let server =
         |role, name: &str, api| Server { role, name: name.to_owned(), api, path: "/plugins" };
     let agents = Agents::of(&master).await?.slaves;
-    let masters: Value = master.get("/masters").await?;
-    let masters = Vec::from_iter(items(&masters["masters"]).map(|it| text(&it["address"])));
+    let masters: Masters = master.get("/masters").await?;
+    let masters = Vec::from_iter(masters.masters.iter().map(|it| it.address.as_str()));
     let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
     // The address that a single master has of itself may be unreachable from here.
     let way_to =

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meros_api::masters::{Master, Masters};
 use meros_draft::json::{items, text};
 use meros_sdk::http::StatusCode;
 use meros_web::attention::{self, Problem};
@@ -62,7 +63,7 @@ pub(super) async fn find(
     batch: &Api,
 ) -> Findings {
     let mut findings = Findings::default();
-    let masters: Value = findings.take("masters", master.get("/masters").await, false);
+    let masters: Masters = findings.take("masters", master.get("/masters").await, false);
     let summary: Value = findings.take("frameworks", master.get("/state-summary").await, true);
     let apps = match marathon {
         Ok(marathon) => Status::all(marathon).await,
@@ -75,7 +76,7 @@ pub(super) async fn find(
     );
     let jobs =
         findings.take("jobs", all_jobs(batch).await, frameworks::runs(&summary, frameworks::BATCH));
-    let mut all = Vec::from_iter(items(&masters["masters"]).filter_map(of_master));
+    let mut all = Vec::from_iter(masters.masters.iter().filter_map(of_master));
     all.extend(upgrade::problem(master).await);
     // A cause comes before its victims.
     all.extend(Quotas::read(master).await.attention());
@@ -146,8 +147,8 @@ async fn all_jobs(batch: &Api) -> Result<Vec<Value>, Failure> {
     jobs.unwrap_or_else(|_| Err(Failure::new("the batch framework doesn't answer")))
 }
 
-fn of_master(master: &Value) -> Option<Problem> {
-    attention::of_master(text(&master["address"]), master["active"] != false)
+fn of_master(master: &Master) -> Option<Problem> {
+    attention::of_master(&master.address, master.active)
 }
 
 fn of_agent(agent: &Agent) -> Option<Problem> {

@@ -1,0 +1,13 @@
+//! The bodies of the HTTP routes that Mesos and Marathon lack, for servers and clients.
+//!
+//! A client may be of another release than its server. So each field of an answer has a default, and states are text.
+//! The tests compare each body with `docs/openapi`, which also says what the fields mean.
+//!
+//! Objects are in `meros-objects`. Definitions of apps and jobs stay JSON in clients, which must pass on unknown fields.
+
+#![allow(missing_docs, reason = "docs/openapi describes the fields")]
+
+pub mod masters;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,122 @@
+//! `/masters` and the routes below it.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Masters {
+    pub term: u64,
+    pub masters: Vec<Master>,
+    /// The ids of removed masters that the state store's group still counts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub leaving: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Master {
+    /// A string, because many JSON parsers lose digits of 64-bit numbers.
+    pub id: String,
+    pub address: String,
+    pub role: String,
+    /// Whether it was heard from recently.
+    pub active: bool,
+    /// Entries of the registry's log that it isn't known to have.
+    pub lag: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct MemberOrder {
+    /// An id or address.
+    pub master: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct TokenOrder {
+    /// Whether to revoke the previous tokens.
+    pub change: bool,
+    /// How long the tokens are valid. `None`: until they are changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl_seconds: Option<u64>,
+}
+
+/// Each has the addresses of masters.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct JoinTokens {
+    pub master: String,
+    pub agent: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct RecoveryKeyOrder {
+    pub public_key: String,
+    #[serde(default)]
+    pub replace: bool,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct RenewedAuthority {
+    /// When the last certificates of the previous authority expire.
+    pub former_until: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Upgrade {
+    /// The leading master's.
+    pub release: String,
+    pub version: u32,
+    pub finalized: bool,
+    /// The features and protections that the cluster lacks until it is finalized.
+    pub waiting: Vec<String>,
+    pub pending: Vec<Pending>,
+}
+
+/// A process that isn't known to run the leader's release.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Pending {
+    pub role: String,
+    pub name: String,
+    pub reason: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct FinalizeOrder {
+    /// Whether to go on although agents, gateways or frameworks are pending.
+    pub force: bool,
+}
+
+impl Master {
+    pub fn leads(&self) -> bool {
+        self.role == "leader"
+    }
+
+    pub fn votes(&self) -> bool {
+        self.role != "observer"
+    }
+}
+
+impl Masters {
+    pub fn at(&self, address: SocketAddr) -> Option<&Master> {
+        self.masters.iter().find(|it| it.address == address.to_string())
+    }
+}

@@ -1,0 +1,80 @@
+//! Each body has the fields of its OpenAPI description, with their types.
+
+use std::collections::BTreeSet;
+
+use schemars::{JsonSchema, schema_for};
+use serde_json::{Value, json};
+
+use crate::masters;
+
+fn description(role: &str) -> Value {
+    let text = match role {
+        "agent" => include_str!("../../../docs/openapi/agent.yaml"),
+        "batch" => include_str!("../../../docs/openapi/batch.yaml"),
+        "marathon" => include_str!("../../../docs/openapi/marathon.yaml"),
+        _ => include_str!("../../../docs/openapi/master.yaml"),
+    };
+    serde_saphyr::from_str(text).unwrap()
+}
+
+fn request(method: &str, path: &str) -> String {
+    format!(
+        "/paths/{}/{method}/requestBody/content/application~1json/schema",
+        path.replace('/', "~1")
+    )
+}
+
+fn answer(method: &str, path: &str) -> String {
+    request(method, path).replace("requestBody", "responses/200")
+}
+
+/// Adds a line such as `.masters[].id: string` for each place in a schema.
+fn add_places(root: &Value, schema: &Value, place: &str, all: &mut BTreeSet<String>) {
+    if let Some(reference) = schema["$ref"].as_str() {
+        return add_places(root, root.pointer(&reference[1..]).unwrap(), place, all);
+    }
+    let types = match &schema["type"] {
+        Value::Array(types) => types.clone(),
+        _ if schema["enum"].is_array() => vec![json!("string")],
+        one => vec![one.clone()],
+    };
+    let types =
+        types.iter().filter_map(Value::as_str).filter(|it| !["null", "object"].contains(it));
+    all.extend(types.map(|it| format!("{place}: {it}")).chain([place.to_owned()]));
+    for choice in schema["anyOf"].as_array().into_iter().flatten() {
+        add_places(root, choice, place, all);
+    }
+    for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+        add_places(root, field, &format!("{place}.{name}"), all);
+    }
+    for inner in [&schema["items"], &schema["additionalProperties"]] {
+        if inner.is_object() {
+            add_places(root, inner, &format!("{place}[]"), all);
+        }
+    }
+}
+
+#[track_caller]
+fn check<T: JsonSchema>(role: &str, pointer: &str) {
+    let (file, of_type) = (description(role), schema_for!(T).to_value());
+    let (mut described, mut declared) = (BTreeSet::new(), BTreeSet::new());
+    add_places(&file, file.pointer(pointer).expect(pointer), "", &mut described);
+    add_places(&of_type, &of_type, "", &mut declared);
+    let (extra, missing) = (&described - &declared, &declared - &described);
+    assert!(
+        described == declared,
+        "{role}.yaml#{pointer} lacks {missing:?}, and the type {extra:?}"
+    );
+}
+
+#[test]
+fn bodies_of_masters_are_as_described() {
+    check::<masters::Masters>("master", &answer("get", "/masters"));
+    check::<masters::MemberOrder>("master", &request("post", "/masters/remove"));
+    check::<masters::TokenOrder>("master", &request("post", "/masters/tokens"));
+    check::<masters::JoinTokens>("master", &answer("post", "/masters/tokens"));
+    check::<masters::RecoveryKeyOrder>("master", &request("post", "/masters/recovery-key"));
+    check::<masters::RenewedAuthority>("master", &answer("post", "/masters/renew-ca"));
+    check::<masters::Upgrade>("master", &answer("get", "/masters/upgrade"));
+    check::<masters::FinalizeOrder>("master", &request("post", "/masters/finalize"));
+}
