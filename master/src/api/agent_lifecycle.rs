@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use meros_access::not_authorized;
+use meros_api::agents::SetLabels;
 use meros_master_core::{AgentOrder, DrainOrder, Input};
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
@@ -69,16 +70,11 @@ pub(crate) async fn send(
 
 /// Handles `POST /agents/labels`. A label whose value is null is removed.
 pub(crate) async fn label(api: &Api, mut request: Request) -> Response {
-    #[derive(serde::Deserialize)]
-    struct Body {
-        agent_id: String,
-        labels: std::collections::BTreeMap<String, Option<String>>,
-    }
     if request.method != http::Method::POST {
         return Rejection::method("POST", &request.method).into_response();
     }
     match request.take_short_body().await.map(|body| serde_json::from_slice(&body)) {
-        Ok(Ok(Body { agent_id, labels })) => {
+        Ok(Ok(SetLabels { agent_id, labels })) => {
             send(
                 api,
                 &request.caller,

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use meros_api::agents::{CancelDrain, Drain, Drains, StartDrain, WaitingTask};
 use meros_master_core::registry::Activity;
 use meros_master_core::{
     AgentOrder, AgentView, Answer, DrainOrder, Input, RemainingTask, Snapshot,
@@ -14,31 +15,14 @@ use meros_master_term::request::{Request, is_read};
 use meros_master_term::respond::{self, Rejection};
 use meros_master_term::viewer::Viewer;
 use meros_proto::v1;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 use warp::reply::Response;
 
 use crate::api::{Api, agent_lifecycle, scheduler};
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Start {
-    agent_id: String,
-    deadline_seconds: Option<f64>,
-    max_grace_period_seconds: Option<f64>,
-    #[serde(default)]
-    mark_gone: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Cancel {
-    agent_id: String,
-}
-
 pub(crate) async fn start(api: &Api, mut request: Request) -> Result<Response, Rejection> {
-    let body: Start = read(&mut request).await?;
+    let body: StartDrain = read(&mut request).await?;
     let order = AgentOrder::Drain(DrainOrder {
         max_grace: span("max_grace_period_seconds", body.max_grace_period_seconds)?,
         mark_gone: body.mark_gone,
@@ -49,7 +33,7 @@ pub(crate) async fn start(api: &Api, mut request: Request) -> Result<Response, R
 }
 
 pub(crate) async fn cancel(api: &Api, mut request: Request) -> Result<Response, Rejection> {
-    let body: Cancel = read(&mut request).await?;
+    let body: CancelDrain = read(&mut request).await?;
     let agent = v1::AgentId { value: Some(body.agent_id) };
     Ok(agent_lifecycle::send(api, &request.caller, Some(agent), AgentOrder::CancelDrain).await)
 }
@@ -69,7 +53,7 @@ pub(crate) async fn list(api: &Api, request: Request) -> Result<Response, Reject
         let agents = snapshot.agents.iter();
         let agents = agents.filter(|it| only.as_ref().is_none_or(|only| it.id.as_str() == only));
         let drains: Vec<_> = agents.filter_map(|it| render(&snapshot, it, &viewer)).collect();
-        json!({ "drains": drains }).to_string()
+        json!(Drains { drains }).to_string()
     });
     Ok(match rendered.await {
         Some(text) => json(&request, text.into_bytes()),
@@ -91,25 +75,23 @@ pub(super) fn visible_tasks<'a>(
     .collect()
 }
 
-fn render(snapshot: &Snapshot, agent: &AgentView, viewer: &Viewer<'_>) -> Option<Value> {
+fn render(snapshot: &Snapshot, agent: &AgentView, viewer: &Viewer<'_>) -> Option<Drain> {
     let Activity::Draining(config) = agent.activity else { return None };
-    let tasks = visible_tasks(snapshot, agent, viewer).into_iter().map(|it| {
-        json!({
-            "task_id": it.task.id.as_str(),
-            "name": *it.task.name,
-            "framework_id": it.task.framework.as_str(),
-            "framework": *it.framework.name,
-            "waits_for": it.wait.to_string(),
-        })
+    let tasks = visible_tasks(snapshot, agent, viewer).into_iter().map(|it| WaitingTask {
+        task_id: it.task.id.as_str().to_owned(),
+        name: it.task.name.to_string(),
+        framework_id: it.task.framework.as_str().to_owned(),
+        framework: it.framework.name.to_string(),
+        waits_for: it.wait.to_string(),
     });
-    Some(json!({
-        "agent_id": agent.id.as_str(),
-        "hostname": *agent.spec.hostname,
-        "connected": agent.connected,
-        "remaining_seconds": config.time_left(snapshot.taken).unwrap_or_default().as_secs_f64(),
-        "mark_gone": config.mark_gone,
-        "tasks": tasks.collect::<Vec<_>>(),
-    }))
+    Some(Drain {
+        agent_id: agent.id.as_str().to_owned(),
+        hostname: agent.spec.hostname.to_string(),
+        connected: agent.connected,
+        remaining_seconds: config.time_left(snapshot.taken).unwrap_or_default().as_secs_f64(),
+        mark_gone: config.mark_gone,
+        tasks: tasks.collect(),
+    })
 }
 
 async fn read<T: DeserializeOwned>(request: &mut Request) -> Result<T, Rejection> {

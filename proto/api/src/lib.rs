@@ -7,6 +7,7 @@
 
 #![allow(missing_docs, reason = "docs/openapi describes the fields")]
 
+pub mod agents;
 pub mod masters;
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::masters;
+use crate::{agents, masters};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -77,4 +77,12 @@ fn bodies_of_masters_are_as_described() {
     check::<masters::RenewedAuthority>("master", &answer("post", "/masters/renew-ca"));
     check::<masters::Upgrade>("master", &answer("get", "/masters/upgrade"));
     check::<masters::FinalizeOrder>("master", &request("post", "/masters/finalize"));
+}
+
+#[test]
+fn bodies_of_agents_are_as_described() {
+    check::<agents::SetLabels>("master", &request("post", "/agents/labels"));
+    check::<agents::StartDrain>("master", &request("post", "/agents/drain"));
+    check::<agents::CancelDrain>("master", &request("post", "/agents/cancel-drain"));
+    check::<agents::Drains>("master", &answer("get", "/agents/drains"));
 }

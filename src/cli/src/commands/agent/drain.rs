@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_draft::json::items;
+use meros_api::agents::{CancelDrain, Drains, StartDrain};
 use meros_draft::units;
 use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
@@ -61,7 +61,8 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         if had_moves && agent.state() == State::Deactivated {
             return super::reactivate(flags.which).await;
         }
-        let answer = post(&master, "/agents/cancel-drain", &json!({ "agent_id": agent.id })).await;
+        let order = json!(CancelDrain { agent_id: agent.id.clone() });
+        let answer = post(&master, "/agents/cancel-drain", &order).await;
         answer.map_err(|failure| match agent.state() {
             State::Drained => {
                 failure.hint(format!("it is drained: `meros agent reactivate {}`", agent.id))
@@ -131,11 +132,11 @@ async fn warn_of_volumes(master: &Api, agent: &Agent, hint: &str) {
 /// Uses DRAIN_AGENT, which every master knows, unless there is a deadline.
 async fn start(master: &Api, agent: &str, flags: &Flags, is_gone: bool) -> Result<Value, Failure> {
     if let Some(deadline) = flags.deadline {
-        let body = json!({
-            "agent_id": agent,
-            "deadline_seconds": deadline.as_secs_f64(),
-            "max_grace_period_seconds": flags.grace.map(|grace| grace.as_secs_f64()),
-            "mark_gone": is_gone,
+        let body = json!(StartDrain {
+            agent_id: agent.to_owned(),
+            deadline_seconds: Some(deadline.as_secs_f64()),
+            max_grace_period_seconds: flags.grace.map(|grace| grace.as_secs_f64()),
+            mark_gone: is_gone
         });
         return post(master, "/agents/drain", &body).await;
     }
@@ -235,8 +236,8 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
             said = now;
         }
         // Mesos and earlier releases don't say.
-        if let Ok(answer) = master.get::<Value>(&format!("/agents/drains?agent_id={id}")).await {
-            waits.news(&answer["drains"][0]).iter().for_each(|line| outln!("{}", escape(line)));
+        if let Ok(answer) = master.get::<Drains>(&format!("/agents/drains?agent_id={id}")).await {
+            waits.news(answer).iter().for_each(|line| outln!("{}", escape(line)));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -250,21 +251,17 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    /// Those of `drain` that weren't true before.
-    pub(super) fn news(&mut self, drain: &Value) -> Vec<String> {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let tasks = items(&drain["tasks"]).map(|task| {
-            format!(
-                "  {} ({}): {}",
-                text(&task["name"]),
-                text(&task["framework"]),
-                text(&task["waits_for"])
-            )
-        });
-        let away = (drain["connected"] == false).then(|| "  the agent is not connected".to_owned());
+    /// Those of one agent's drain that weren't true before.
+    pub(super) fn news(&mut self, answer: Drains) -> Vec<String> {
+        let Some(drain) = answer.drains.first() else { return Vec::new() };
+        let tasks = drain
+            .tasks
+            .iter()
+            .map(|task| format!("  {} ({}): {}", task.name, task.framework, task.waits_for));
+        let away = (!drain.connected).then(|| "  the agent is not connected".to_owned());
         let lines: BTreeSet<_> = tasks.chain(away).collect();
         let mut news = Vec::new();
-        let left = drain["remaining_seconds"].as_f64().unwrap_or_default().ceil() as u64;
+        let left = drain.remaining_seconds.ceil() as u64;
         if left > 0 && !lines.is_empty() && !std::mem::replace(&mut self.has_shown_deadline, true) {
             let left = spans::text(Duration::from_secs(left));
             news.push(format!("what is still there in {left} is killed"));

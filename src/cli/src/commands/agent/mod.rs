@@ -9,6 +9,7 @@ pub(crate) mod which;
 
 use std::collections::BTreeMap;
 
+use meros_api::agents::SetLabels;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
@@ -107,7 +108,7 @@ fn label_change(text: &str) -> Result<(String, Option<String>), &'static str> {
 async fn label(which: Which, changes: Vec<(String, Option<String>)>) -> Result<(), Failure> {
     let master = which.master();
     let id = which.find(&master).await?.id;
-    let body = json!({"agent_id": id, "labels": BTreeMap::from_iter(changes)});
+    let body = json!(SetLabels { agent_id: id.clone(), labels: BTreeMap::from_iter(changes) });
     master.call(Method::POST, "/agents/labels", Some(&body)).await?;
     let labelled = Agents::of(&master).await?.find(&id).map(list::attributes).unwrap_or_default();
     outln!("{id}  {}", escape(&labelled));

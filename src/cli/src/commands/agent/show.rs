@@ -2,7 +2,7 @@
 
 use meros_draft::json::text;
 use meros_proto::time::Timestamp;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::drain::Waits;
 use super::{list, volumes};
@@ -64,8 +64,7 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
     if state == State::Draining {
         // Mesos and earlier releases don't say.
         let path = format!("/agents/drains?agent_id={}", agent.id);
-        let answer: Value = master.get(&path).await.unwrap_or_default();
-        let waits = Waits::default().news(&answer["drains"][0]);
+        let waits = Waits::default().news(master.get(&path).await.unwrap_or_default());
         facts::print(waits.iter().map(|line| ("draining", line.trim_start().to_owned())));
     }
     outln!();
