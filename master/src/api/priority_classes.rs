@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use meros_access::not_authorized;
+use meros_api::offers::Class;
 use meros_master_core::registry::PriorityClass;
 use meros_master_core::registry::ops::PriorityClassSet;
 use meros_master_core::{Answer, Input};
@@ -12,22 +13,10 @@ use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::resources::Role;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler};
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Body {
-    name: String,
-    priority: i32,
-    #[serde(default)]
-    preempts: bool,
-    #[serde(default)]
-    roles: Vec<String>,
-}
 
 pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
     let change = match request.method {
@@ -59,7 +48,7 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
 }
 
 fn parse(body: &[u8]) -> Result<PriorityClassSet, String> {
-    let Body { name, priority, preempts, roles } =
+    let Class { name, priority, preempts, roles } =
         serde_json::from_slice(body).map_err(|error| format!("Invalid priority class: {error}"))?;
     let roles = roles.iter().map(|role| Role::parse(role)).collect::<Result<_, _>>();
     let roles = roles.map_err(|error| error.to_string())?;
@@ -78,11 +67,16 @@ async fn list(api: &Api, request: &Request) -> Response {
     let mut classes = Vec::from_iter(classes);
     classes.sort_by_key(|(_, class)| std::cmp::Reverse(class.priority));
     let listed =
-        classes.iter().filter_map(|(name, PriorityClass { priority, preempts, roles })| {
-            let visible: Vec<_> = roles.iter().map(Role::as_str).filter(is_visible).collect();
-            (roles.is_empty() || !visible.is_empty()).then(
-            || json!({"name": name, "priority": priority, "preempts": preempts, "roles": visible}),
-        )
+        classes.into_iter().filter_map(|(name, PriorityClass { priority, preempts, roles })| {
+            let visible = Vec::from_iter(
+                roles.iter().map(Role::as_str).filter(is_visible).map(str::to_owned),
+            );
+            (roles.is_empty() || !visible.is_empty()).then_some(Class {
+                name,
+                priority,
+                preempts,
+                roles: visible,
+            })
         });
-    jsonp::json(request, listed.collect::<Value>().to_string().into_bytes())
+    jsonp::json(request, json!(Vec::from_iter(listed)).to_string().into_bytes())
 }

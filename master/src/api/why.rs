@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_api::offers;
 use meros_master_core::allocator::{Obstacle, RoleExplanation, SubscriptionState};
 use meros_master_core::{Answer, Explanation, Input};
 use meros_master_term::jsonp;
@@ -13,7 +14,7 @@ use meros_master_term::viewer::Viewer;
 use meros_plugin_api::authz::Action;
 use meros_proto::ids::FrameworkId;
 use meros_proto::time::Now;
-use serde_json::{Value, json};
+use serde_json::json;
 use warp::reply::Response;
 
 use crate::api::{Api, scheduler, teardown, why_demand};
@@ -43,50 +44,50 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request) -> Response {
         Ok(Answer::Explanation(mut why)) => {
             Viewer::new(&request.caller, &api.guard).narrow(Arc::make_mut(&mut why));
             let role = request.query.filled("role");
-            let mut json = render(&why, role);
+            let mut shown = render(&why, role);
             let visible = why_demand::visible_frameworks(api, &request.caller, &why).await;
-            why_demand::add(&mut json, &why, role, &visible);
-            jsonp::json(&request, json.to_string().into_bytes())
+            why_demand::add(&mut shown, &why, role, &visible);
+            jsonp::json(&request, json!(shown).to_string().into_bytes())
         }
         other => scheduler::respond_with(other),
     }
 }
 
-fn render(why: &Explanation, only: Option<&str>) -> Value {
+fn render(why: &Explanation, only: Option<&str>) -> offers::Explanation {
     let roles = why.roles.iter().filter(|one| only.is_none_or(|only| one.role.as_str() == only));
-    json!({
-        "framework_id": why.framework.as_str(),
-        "name": *why.name,
-        "offers": why.offers,
-        "roles": roles.map(|role| render_role(role, why.at)).collect::<Vec<_>>(),
-    })
+    offers::Explanation {
+        framework_id: why.framework.as_str().to_owned(),
+        name: why.name.to_string(),
+        offers: why.offers,
+        roles: roles.map(|role| render_role(role, why.at)).collect(),
+        ..Default::default()
+    }
 }
 
-fn render_role(why: &RoleExplanation, now: Now) -> Value {
-    let obstacles = why.obstacles.iter().map(|(obstacle, agents)| {
-        let mut explanation = json!({
-            "agents": agents,
-            "reason": reason(*obstacle).0,
-            "message": reason(*obstacle).1,
-        });
-        if let Obstacle::Refused { until } = obstacle {
-            explanation["first_again_in_secs"] = json!(until.since(now.mono).as_secs_f64());
-        }
-        explanation
+fn render_role(why: &RoleExplanation, now: Now) -> offers::Role {
+    let obstacles = why.obstacles.iter().map(|(obstacle, agents)| offers::Obstacle {
+        agents: *agents,
+        reason: reason(*obstacle).0.to_owned(),
+        message: reason(*obstacle).1.to_owned(),
+        first_again_in_secs: match obstacle {
+            Obstacle::Refused { until } => Some(until.since(now.mono).as_secs_f64()),
+            _ => None,
+        },
     });
-    json!({
-        "role": why.role.as_str(),
-        "wants": match why.state {
+    offers::Role {
+        role: why.role.as_str().to_owned(),
+        wants: match why.state {
             SubscriptionState::Wants => "OFFERS",
             SubscriptionState::Suppressed => "SUPPRESSED",
             SubscriptionState::Left => "LEFT",
             SubscriptionState::Disconnected => "DISCONNECTED",
-        },
-        "share": why.share,
-        "role_share": why.role_share,
-        "agents_coming": why.offerable,
-        "obstacles": obstacles.collect::<Vec<_>>(),
-    })
+        }
+        .to_owned(),
+        share: why.share,
+        role_share: why.role_share,
+        agents_coming: why.offerable,
+        obstacles: obstacles.collect(),
+    }
 }
 
 /// A machine-readable name and an explanation.
@@ -162,11 +163,11 @@ mod tests {
             ],
             at,
         };
-        let shown = render(&why, None);
+        let shown = json!(render(&why, None));
         assert_eq!(shown["roles"][0]["wants"], "OFFERS");
         assert_eq!(shown["roles"][0]["agents_coming"], 3);
         assert_eq!(shown["roles"][0]["obstacles"][0]["first_again_in_secs"], 5.0);
-        let suppressed = render(&why, Some("ops"));
+        let suppressed = json!(render(&why, Some("ops")));
         assert_eq!(suppressed["roles"].as_array().map(Vec::len), Some(1));
         assert_eq!(suppressed["roles"][0]["wants"], "SUPPRESSED");
         assert_eq!(suppressed["roles"][0]["agents_coming"], 0);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meros_api::offers;
 use meros_master_core::{
     DemandExplanation, DemandState, Explanation, HoldExplanation, HoldReason, Preemption,
     PreemptionOutcome,
@@ -10,7 +11,6 @@ use meros_master_core::{
 use meros_plugin_api::authz::Action;
 use meros_proto::caller::Caller;
 use meros_proto::ids::{FrameworkId, TaskId};
-use serde_json::{Value, json};
 
 use crate::api::{Api, teardown};
 
@@ -32,19 +32,19 @@ pub(super) async fn visible_frameworks(
 
 /// `role` restricts the demands.
 pub(super) fn add(
-    json: &mut Value,
+    shown: &mut offers::Explanation,
     why: &Explanation,
     role: Option<&str>,
     visible: &BTreeSet<FrameworkId>,
 ) {
     let demands = why.demands.iter();
     let demands = demands.filter(|it| role.is_none_or(|role| it.demand.role.as_str() == role));
-    json["demands"] = demands.map(demand).collect();
-    json["holds"] = why.holds.iter().map(hold).collect();
-    json["preemptions"] = why.preemptions.iter().map(|it| preemption(it, visible)).collect();
+    shown.demands = demands.map(demand).collect();
+    shown.holds = why.holds.iter().map(hold).collect();
+    shown.preemptions = why.preemptions.iter().map(|it| preemption(it, visible)).collect();
 }
 
-fn demand(it: &DemandExplanation) -> Value {
+fn demand(it: &DemandExplanation) -> offers::Demand {
     let (state, message) = match it.state {
         DemandState::Delayed => {
             ("DELAYED", "its framework doesn't launch it yet, for example after failures")
@@ -70,21 +70,21 @@ fn demand(it: &DemandExplanation) -> Value {
             "; priority class '{class}' doesn't exist or isn't for this role, so it has priority 0"
         )
     });
-    json!({
-        "id": *it.id,
-        "role": it.demand.role.as_str(),
-        "count": it.demand.count,
-        "resources": it.demand.shape.scalars.to_string(),
-        "priority_class": class,
-        "priority": it.priority,
-        "preempts": it.preempts,
-        "waited_secs": it.waited.as_secs_f64(),
-        "state": state,
-        "message": message.to_owned() + &note.unwrap_or_default(),
-    })
+    offers::Demand {
+        id: it.id.to_string(),
+        role: it.demand.role.as_str().to_owned(),
+        count: it.demand.count,
+        resources: it.demand.shape.scalars.to_string(),
+        priority_class: class.map(str::to_owned),
+        priority: it.priority,
+        preempts: it.preempts,
+        waited_secs: it.waited.as_secs_f64(),
+        state: state.to_owned(),
+        message: message.to_owned() + &note.unwrap_or_default(),
+    }
 }
 
-fn hold(it: &HoldExplanation) -> Value {
+fn hold(it: &HoldExplanation) -> offers::Hold {
     let (reason, message) = match &it.reason {
         HoldReason::Ended(tasks) => {
             ("ENDED", format!("{} has ended, and may be replaced", names(tasks).join(", ")))
@@ -97,19 +97,20 @@ fn hold(it: &HoldExplanation) -> Value {
         }
         HoldReason::Preemption => ("PREEMPTION", "waits for preempted tasks to end".to_owned()),
     };
-    json!({
-        "demand": it.demand.as_deref(),
-        "agent_id": it.agent.as_str(),
-        "hostname": *it.hostname,
-        "wanted": it.wanted.to_string(),
-        "held": it.held.to_string(),
-        "ends_in_secs": it.remaining.as_secs_f64(),
-        "reason": reason,
-        "message": message,
-    })
+    offers::Hold {
+        demand: it.demand.as_deref().map(str::to_owned),
+        agent_id: it.agent.as_str().to_owned(),
+        hostname: it.hostname.to_string(),
+        wanted: it.wanted.to_string(),
+        held: it.held.to_string(),
+        ends_in_secs: it.remaining.as_secs_f64(),
+        reason: reason.to_owned(),
+        message,
+    }
 }
 
-fn preemption(it: &Preemption, visible: &BTreeSet<FrameworkId>) -> Value {
+fn preemption(it: &Preemption, visible: &BTreeSet<FrameworkId>) -> offers::Preemption {
+    let shows_cause = visible.contains(&it.framework);
     let shows_victim = visible.contains(&it.victim_framework);
     let (outcome, message) = match &it.outcome {
         PreemptionOutcome::Requested => ("REQUESTED", "its framework was asked to evict it".into()),
@@ -118,28 +119,23 @@ fn preemption(it: &Preemption, visible: &BTreeSet<FrameworkId>) -> Value {
         PreemptionOutcome::Refused(_) => ("REFUSED", "refused".into()),
         PreemptionOutcome::Withdrawn => ("WITHDRAWN", "no longer needed".into()),
     };
-    let mut json = json!({
-        "timestamp": it.at.as_secs_f64(),
-        "agent_id": it.agent.as_str(),
-        "hostname": *it.hostname,
-        "priority": it.priority,
-        "victim_priority": it.victim_priority,
-        "outcome": outcome,
-        "message": message,
-    });
-    if visible.contains(&it.framework) {
-        json["framework_id"] = json!(it.framework.as_str());
-        json["demand"] = json!(*it.demand);
+    offers::Preemption {
+        timestamp: it.at.as_secs_f64(),
+        agent_id: it.agent.as_str().to_owned(),
+        hostname: it.hostname.to_string(),
+        priority: it.priority,
+        victim_priority: it.victim_priority,
+        outcome: outcome.to_owned(),
+        message,
+        framework_id: shows_cause.then(|| it.framework.to_string()),
+        demand: shows_cause.then(|| it.demand.to_string()),
+        victim_framework_id: shows_victim.then(|| it.victim_framework.to_string()),
+        victim_task_ids: shows_victim.then(|| names(&it.victims)),
     }
-    if shows_victim {
-        json["victim_framework_id"] = json!(it.victim_framework.as_str());
-        json["victim_task_ids"] = json!(names(&it.victims));
-    }
-    json
 }
 
-fn names(tasks: &[TaskId]) -> Vec<&str> {
-    tasks.iter().map(TaskId::as_str).collect()
+fn names(tasks: &[TaskId]) -> Vec<String> {
+    tasks.iter().map(TaskId::to_string).collect()
 }
 
 #[cfg(test)]
@@ -165,7 +161,7 @@ mod tests {
         };
         let words = ["high", "/urgent", "low", "report", "budget"];
         for (visible, shown) in [("high", &words[..2]), ("low", &words[2..])] {
-            let text = preemption(&it, &[id(visible)].into()).to_string();
+            let text = serde_json::json!(preemption(&it, &[id(visible)].into())).to_string();
             assert_eq!(Vec::from_iter(words.into_iter().filter(|it| text.contains(it))), shown);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, masters};
+use crate::{agents, masters, offers};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -85,4 +85,10 @@ fn bodies_of_agents_are_as_described() {
     check::<agents::StartDrain>("master", &request("post", "/agents/drain"));
     check::<agents::CancelDrain>("master", &request("post", "/agents/cancel-drain"));
     check::<agents::Drains>("master", &answer("get", "/agents/drains"));
+}
+
+#[test]
+fn bodies_of_offers_are_as_described() {
+    check::<offers::Explanation>("master", &answer("get", "/why"));
+    check::<offers::Class>("master", &request("put", "/priority-classes"));
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use clap::Subcommand;
+use meros_api::offers::Class;
 use meros_draft::json::items;
 use meros_proto::labels::PRIORITY_CLASS;
 use meros_sdk::http::Method;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::addresses::Cluster;
@@ -49,20 +49,11 @@ pub(crate) enum Order {
     },
 }
 
-#[derive(Debug, Deserialize)]
-struct Class {
-    name: String,
-    priority: i32,
-    preempts: bool,
-    roles: Vec<String>,
-}
-
 pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     match order {
         Order::List(listing) => return list(&listing).await,
         Order::Set { name, priority, preempt, roles, cluster } => {
-            let body =
-                json!({"name": name, "priority": priority, "preempts": preempt, "roles": roles});
+            let body = json!(Class { name: name.clone(), priority, preempts: preempt, roles });
             Api::master(&cluster.master).call(Method::PUT, PATH, Some(&body)).await?;
             let preempts = if preempt { ", and preempts" } else { "" };
             outln!("class {name} has priority {priority}{preempts}");

@@ -1,7 +1,7 @@
 //! `meros framework why`: what a framework is offered, why agents aren't, and what is held for it.
 
-use serde::Deserialize;
-use serde_json::Value;
+use meros_api::offers::{Explanation, Role};
+use serde_json::json;
 
 use crate::client::api::Api;
 use crate::cluster::demand::Demands;
@@ -12,56 +12,26 @@ use crate::output::numbers::number;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Explanation {
-    name: String,
-    offers: u64,
-    roles: Vec<Role>,
-    #[serde(flatten)]
-    demands: Demands,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Role {
-    role: String,
-    wants: String,
-    share: f64,
-    role_share: f64,
-    agents_coming: u64,
-    obstacles: Vec<Obstacle>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Obstacle {
-    agents: u64,
-    message: String,
-    first_again_in_secs: Option<f64>,
-}
-
 /// Prints the reasons, role by role, or those of `only`.
 pub(crate) async fn run(name: &str, only: Option<&str>, listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     let id = id_of(&master, name).await?;
-    let mut answer: Value = master.get(&format!("/why?framework_id={id}")).await?;
-    if let (Some(wanted), Some(roles)) = (only, answer["roles"].as_array_mut()) {
-        roles.retain(|role| role["role"] == wanted);
-        if roles.is_empty() {
+    let mut explanation: Explanation = master.get(&format!("/why?framework_id={id}")).await?;
+    if let Some(wanted) = only {
+        explanation.roles.retain(|role| role.role == wanted);
+        if explanation.roles.is_empty() {
             let message = format!("{name} has no role {wanted}");
             return Err(Failure::new(message).hint("`meros framework list` lists its roles"));
         }
     }
     if listing.format.is_data() {
-        listing.format.print(&answer);
+        listing.format.print(&json!(explanation));
         return Ok(());
     }
-    let explanation = Explanation::deserialize(answer)
-        .map_err(|error| Failure::new(format!("unexpected answer of the master: {error}")))?;
+
     outln!("{} has {} offers to answer", escape(&explanation.name), explanation.offers);
-    for role in explanation.roles {
-        outln!("\n{}", escape(&role.headline()));
+    for role in &explanation.roles {
+        outln!("\n{}", escape(&headline(role)));
         if role.wants == "SUPPRESSED" {
             continue;
         }
@@ -70,40 +40,39 @@ pub(crate) async fn run(name: &str, only: Option<&str>, listing: &Listing) -> Re
             let message = "none of these: they are offered to it next".to_owned();
             table.row(vec![role.agents_coming.to_string(), message]);
         }
-        for obstacle in role.obstacles {
+        for obstacle in &role.obstacles {
             let again = obstacle.first_again_in_secs;
             let again = again
                 .map(|time| format!("; the first is offered again in {} s", number(time.ceil())));
-            let message = obstacle.message + &again.unwrap_or_default();
+            let message = obstacle.message.clone() + &again.unwrap_or_default();
             table.row(vec![obstacle.agents.to_string(), message]);
         }
         table.print("there are no agents");
     }
-    explanation.demands.print();
-    if explanation.name.contains("marathon") {
+    let is_marathon = explanation.name.contains("marathon");
+    Demands(explanation).print();
+    if is_marathon {
         outln!("\n`meros why APP` shows why Marathon doesn't use offers for an app");
     }
     Ok(())
 }
 
-impl Role {
-    fn headline(&self) -> String {
-        let percent = |share: f64| format!("{} %", number((share * 1_000.0).round() / 10.0));
-        let (own, all) = (percent(self.share), percent(self.role_share));
-        let name = &self.role;
-        match self.wants.as_str() {
-            "SUPPRESSED" => format!(
-                "role {name}: the framework has nothing to launch, and suppressed offers (SUPPRESS)"
-            ),
-            "LEFT" => {
-                format!("role {name}: the framework left the role, and still has resources there")
-            }
-            "DISCONNECTED" => {
-                format!("role {name}: the framework is not connected, and gets no offers")
-            }
-            _ => {
-                format!("role {name}: the framework has {own} of the cluster, the whole role {all}")
-            }
+fn headline(role: &Role) -> String {
+    let percent = |share: f64| format!("{} %", number((share * 1_000.0).round() / 10.0));
+    let (own, all) = (percent(role.share), percent(role.role_share));
+    let name = &role.role;
+    match role.wants.as_str() {
+        "SUPPRESSED" => format!(
+            "role {name}: the framework has nothing to launch, and suppressed offers (SUPPRESS)"
+        ),
+        "LEFT" => {
+            format!("role {name}: the framework left the role, and still has resources there")
+        }
+        "DISCONNECTED" => {
+            format!("role {name}: the framework is not connected, and gets no offers")
+        }
+        _ => {
+            format!("role {name}: the framework has {own} of the cluster, the whole role {all}")
         }
     }
 }

@@ -1,0 +1,104 @@
+//! `/why` and `/priority-classes`.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Explanation {
+    pub framework_id: String,
+    pub name: String,
+    pub offers: usize,
+    pub roles: Vec<Role>,
+    pub demands: Vec<Demand>,
+    pub holds: Vec<Hold>,
+    pub preemptions: Vec<Preemption>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Role {
+    pub role: String,
+    pub wants: String,
+    pub share: f64,
+    pub role_share: f64,
+    pub agents_coming: usize,
+    pub obstacles: Vec<Obstacle>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Obstacle {
+    pub agents: usize,
+    pub reason: String,
+    pub message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_again_in_secs: Option<f64>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Demand {
+    pub id: String,
+    pub role: String,
+    pub count: usize,
+    pub resources: String,
+    pub priority_class: Option<String>,
+    pub priority: i32,
+    pub preempts: bool,
+    pub waited_secs: f64,
+    pub state: String,
+    pub message: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Hold {
+    pub demand: Option<String>,
+    pub agent_id: String,
+    pub hostname: String,
+    pub wanted: String,
+    pub held: String,
+    pub ends_in_secs: f64,
+    pub reason: String,
+    pub message: String,
+}
+
+/// The optional fields are those of frameworks that the caller may view.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Preemption {
+    pub timestamp: f64,
+    pub agent_id: String,
+    pub hostname: String,
+    pub priority: i32,
+    pub victim_priority: i32,
+    pub outcome: String,
+    pub message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub framework_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub demand: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub victim_framework_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub victim_task_ids: Option<Vec<String>>,
+}
+
+/// A priority class.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Class {
+    pub name: String,
+    pub priority: i32,
+    #[serde(default)]
+    pub preempts: bool,
+    #[serde(default)]
+    pub roles: Vec<String>,
+}
