@@ -318,7 +318,7 @@ paths:
                   allowed: {type: boolean}
                   verdicts:
                     type: array
-                    items: {type: object, properties: {from: {type: object, additionalProperties: true}, to: {type: object, additionalProperties: true}, via: {type: object, properties: {kind: {enum: [host port, published port, virtual address, service address]}, address: {type: string}, targetPort: {type: integer}}}, allowed: {type: boolean}, reason: {type: string}}}
+                    items: {type: object, properties: {from: {$ref: '#/components/schemas/Party'}, to: {$ref: '#/components/schemas/Party'}, via: {type: object, properties: {kind: {enum: [host port, published port, virtual address, service address]}, address: {type: string}, targetPort: {type: integer}}}, allowed: {type: boolean}, reason: {type: string}}}
                   problems:
                     type: array
                     items: {type: object, properties: {agent: {type: string}, address: {type: [string, 'null']}, problem: {type: string}}}
@@ -855,6 +855,7 @@ components:
       content: {text/plain: {}}
   schemas:
     Snapshot: {type: object, properties: {id: {type: string}, time: {type: string}, volume: {type: string}, bytes: {type: [integer, 'null']}, note: {type: [string, 'null']}}}
+    Party: {type: object, required: [address], properties: {address: {type: string}, task: {type: string}, app: {type: string}, networks: {type: array, items: {type: string}}}}
     SavedSnapshots:
       type: object
       description: By volume

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use meros_agent::host_probes;
 use meros_agent::networks::SharedNetworks;
+use meros_api::networks::Networks as Summary;
 use meros_cli::{Api, Failure};
-use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 const POOL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,10 +52,6 @@ impl Networks {
 
     /// The text for the user. Waits until the master has its pool: an earlier app would get the bridge.
     pub(super) async fn describe(&self, master: &Api) -> Result<String, Failure> {
-        #[derive(Deserialize)]
-        struct Summary {
-            pools: Vec<String>,
-        }
         if let Self::Off(why) = self {
             return Ok(format!("off: {why}"));
         }

@@ -8,28 +8,18 @@ use std::time::Duration;
 
 use meros_agent::host_probes;
 use meros_agent::networks::HostReport;
-use meros_cli::{Api, Failure, NetworkHost};
+use meros_api::networks::Networks;
+use meros_cli::{Api, Failure};
 use serde::Deserialize;
 
 use super::{Finding, is_root};
 
 const MASTER_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The answer to `GET /networks`.
-#[derive(Deserialize)]
 struct Cluster {
-    pools: Vec<String>,
-    hosts: Vec<NetworkHost>,
-    members: Vec<Member>,
+    shown: Networks,
     /// The networks that exist, as `NAMESPACE/NAME`.
-    #[serde(skip)]
     networks: BTreeSet<String>,
-}
-
-#[derive(Deserialize)]
-struct Member {
-    task: String,
-    networks: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -79,10 +69,10 @@ fn of_own_agent(report: &HostReport) -> Vec<Finding> {
 
 fn ask(master: &Api) -> Result<Cluster, String> {
     let asking = async {
-        let cluster: Cluster = master.get("/networks").await?;
+        let shown = master.get("/networks").await?;
         let networks: Vec<Network> = master.get("/objects/networks").await?;
         let networks = networks.iter().map(|it| format!("{}/{}", it.namespace, it.name)).collect();
-        Ok::<_, Failure>(Cluster { networks, ..cluster })
+        Ok::<_, Failure>(Cluster { shown, networks })
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
@@ -95,7 +85,7 @@ fn ask(master: &Api) -> Result<Cluster, String> {
 /// Leaves out the agent `own`, whose report is shown already.
 fn of_cluster(cluster: &Cluster, own: Option<&str>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for host in cluster.hosts.iter().filter(|it| Some(&*it.agent) != own) {
+    for host in cluster.shown.hosts.iter().filter(|it| Some(&*it.agent) != own) {
         let name = host.name();
         findings.extend(host.faults().map(|it| Finding::Problem(format!("agent {name}: {it}"))));
         findings.extend((!host.connected).then(|| {
@@ -103,7 +93,7 @@ fn of_cluster(cluster: &Cluster, own: Option<&str>) -> Vec<Finding> {
         }));
     }
     let mut removed = BTreeMap::<&str, Vec<&str>>::new();
-    for member in &cluster.members {
+    for member in cluster.shown.members.iter().flatten() {
         let is_removed =
             |it: &&String| !it.ends_with("/default") && !cluster.networks.contains(*it);
         for network in member.networks.iter().filter(is_removed) {
@@ -120,9 +110,11 @@ fn of_cluster(cluster: &Cluster, own: Option<&str>) -> Vec<Finding> {
         ))
     }));
     if findings.is_empty() {
-        findings.push(Finding::Fine(match cluster.pools.is_empty() {
+        findings.push(Finding::Fine(match cluster.shown.pools.is_empty() {
             true => "off, because the cluster has no pool".to_owned(),
-            false => format!("no other agent has a problem with {}", cluster.pools.join(", ")),
+            false => {
+                format!("no other agent has a problem with {}", cluster.shown.pools.join(", "))
+            }
         }));
     }
     findings
@@ -142,8 +134,8 @@ mod tests {
             "hosts": [host("own", None, &["x"]), host("a", Some("full"), &["blocked"]), host("b", None, &[])],
             "members": [{"task": "web.1", "networks": ["shop/default", "shop/kept", "shop/gone"]}],
         });
-        let cluster: Cluster = serde_json::from_value(cluster).expect("an answer");
-        let cluster = Cluster { networks: ["shop/kept".to_owned()].into(), ..cluster };
+        let shown = serde_json::from_value(cluster).expect("an answer");
+        let cluster = Cluster { networks: ["shop/kept".to_owned()].into(), shown };
         let findings = of_cluster(&cluster, Some("own"));
         let [full, blocked, Finding::Problem(removed)] = &findings[..] else {
             panic!("{findings:?}")

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_api::networks as shown;
 use meros_master_core::{Answer, Input};
 use meros_master_term::jsonp::json;
 use meros_master_term::low_priority::run_at_low_priority;
@@ -16,7 +17,7 @@ use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::networks::Member;
-use serde_json::{Value, json};
+use serde_json::json;
 use warp::reply::Response;
 
 use crate::api::{Api, why_network};
@@ -40,16 +41,15 @@ pub(crate) async fn answer(
     picture.hide_from(api, &request.caller);
     let is_encrypted = api.objects.read(|it| it.table.encrypts_networks());
     let text = match is_why {
-        true => why_network::answer(api, picture, &request).await?.to_string(),
+        true => json!(why_network::answer(api, picture, &request).await?).to_string(),
         false => {
             let on_agents = match request.query.filled("onAgents") {
                 Some(name) => Some(is_on_agents(api, name).await?),
                 None => None,
             };
             let render = move || {
-                let mut answer = picture.render(is_summary, is_encrypted);
-                on_agents.into_iter().for_each(|it| answer["onAgents"] = it.into());
-                answer.to_string()
+                let answer = picture.render(is_summary, is_encrypted);
+                json!(shown::Networks { on_agents, ..answer }).to_string()
             };
             run_at_low_priority(render).await.ok_or_else(|| unavailable("it is stopping"))?
         }
@@ -128,43 +128,36 @@ impl Picture {
         });
     }
 
-    fn render(&self, is_summary: bool, is_encrypted: bool) -> Value {
-        let texts = |nets: &[meros_networks::Ipv4Net]| {
-            Value::from_iter(nets.iter().map(ToString::to_string))
+    fn render(&self, is_summary: bool, is_encrypted: bool) -> shown::Networks {
+        let texts =
+            |nets: &[meros_networks::Ipv4Net]| Vec::from_iter(nets.iter().map(ToString::to_string));
+        let host = |(id, host): (&HostId, &HostState)| shown::Host {
+            agent: id.to_string(),
+            address: host.address.map(|it| it.to_string()),
+            subnets: texts(&host.subnets),
+            connected: host.is_connected,
+            mtu: host.mtu,
+            members: host.members,
+            problems: host.problems.clone(),
+            shortage: Some(&host.shortage).filter(|it| !it.is_empty()).cloned(),
         };
-        let host = |(id, host): (&HostId, &HostState)| {
-            json!({
-                "agent": id,
-                "address": host.address,
-                "subnets": texts(&host.subnets),
-                "connected": host.is_connected,
-                "mtu": host.mtu,
-                "members": host.members,
-                "problems": host.problems,
-                "shortage": Some(&host.shortage).filter(|it| !it.is_empty()),
-            })
+        let member = |(host, member): &(HostId, Arc<Member>)| shown::Member {
+            address: Ipv4Addr::from(member.address).to_string(),
+            agent: host.to_string(),
+            namespace: member.namespace.clone(),
+            networks: member.networks.clone(),
+            app: member.app.clone(),
+            task: member.task.clone(),
+            names: member.names.clone(),
+            ready: member.ready,
         };
-        let member = |(host, member): &(HostId, Arc<Member>)| {
-            json!({
-                "address": Ipv4Addr::from(member.address),
-                "agent": host,
-                "namespace": member.namespace,
-                "networks": member.networks,
-                "app": member.app,
-                "task": member.task,
-                "names": member.names,
-                "ready": member.ready,
-            })
-        };
-        let mut answer = json!({
-            "enabled": !self.pools.is_empty(),
-            "encrypted": is_encrypted,
-            "pools": texts(&self.pools),
-            "hosts": Value::from_iter(self.hosts.iter().map(host)),
-        });
-        if !is_summary {
-            answer["members"] = self.members.iter().map(member).collect();
+        shown::Networks {
+            enabled: !self.pools.is_empty(),
+            encrypted: is_encrypted,
+            pools: texts(&self.pools),
+            hosts: Vec::from_iter(self.hosts.iter().map(host)),
+            members: (!is_summary).then(|| self.members.iter().map(member).collect()),
+            on_agents: None,
         }
-        answer
     }
 }

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_api::networks as shown;
 use meros_master_services::EndpointViewer;
 use meros_master_term::low_priority::run_at_low_priority;
 use meros_master_term::request::Request;
@@ -17,7 +18,6 @@ use meros_proto::services::Endpoint;
 use meros_proto::services::endpoint::Kind;
 use meros_proto::spelling::suggestion;
 use meros_services::addresses::DEFAULT_RANGE;
-use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::api::networks::{Picture, unavailable};
@@ -56,7 +56,7 @@ pub(super) async fn answer(
     api: &Api,
     picture: Picture,
     request: &Request,
-) -> Result<Value, Rejection> {
+) -> Result<shown::Explanation, Rejection> {
     let query = &request.query;
     let invalid = |why: String| Rejection::new(StatusCode::BAD_REQUEST, why);
     let field = |name| query.filled(name).ok_or_else(|| invalid(format!("'{name}' is missing")));
@@ -85,17 +85,21 @@ pub(super) async fn answer(
         let outage = "its agent is not connected, so it knows of no later change";
         let all = host.problems.iter().map(String::as_str);
         let all = all.chain((!host.is_connected).then_some(outage));
-        all.map(move |it| json!({"agent": id, "address": host.address, "problem": it}))
+        all.map(move |it| shown::Problem {
+            agent: id.to_string(),
+            address: host.address.map(|it| it.to_string()),
+            problem: it.to_owned(),
+        })
     });
-    let problems = Value::from_iter(problems.take(PROBLEMS_MAX));
+    let problems = Vec::from_iter(problems.take(PROBLEMS_MAX));
     let (from, to, port) = (from.cases, to.cases, ports.first as u16);
     let verdicts = api.networks.read(move |leader| {
         let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (&from.0, to)));
         Vec::from_iter(pairs.map(|pair| explain(leader, pair, port, ports.udp)))
     });
     let verdicts = verdicts.await.map_err(|it| unavailable(it.message()))?;
-    let is_allowed = verdicts.iter().all(|it| it["allowed"] == true);
-    Ok(json!({"allowed": is_allowed, "verdicts": verdicts, "problems": problems}))
+    let is_allowed = verdicts.iter().all(|it| it.allowed);
+    Ok(shown::Explanation { allowed: is_allowed, verdicts, problems })
 }
 
 fn side<'a>(picture: &'a Picture, name: &str) -> Result<Side<'a>, Rejection> {
@@ -215,7 +219,7 @@ fn explain(
     (from, (to, detour)): (&Case, &Target),
     port: u16,
     is_udp: bool,
-) -> Value {
+) -> shown::Verdict {
     let judge_to = |to: Party<'_>, port| {
         let connection = Connection { from: from.party(), to, port, is_udp };
         judge(connection, |name| leader.networks().get(name), leader.rules().values())
@@ -247,12 +251,12 @@ fn explain(
         }
         _ => (verdict.allows(), reason_of(&verdict)),
     };
-    let mut answer =
-        json!({"from": from.render(), "to": to.render(), "allowed": is_allowed, "reason": reason});
-    if let Some(Detour { translation, address, port }) = detour {
-        answer["via"] = json!({"kind": translation.name(), "address": address, "targetPort": port});
-    }
-    answer
+    let via = detour.map(|Detour { translation, address, port }| shown::Detour {
+        kind: translation.name().to_owned(),
+        address: address.to_string(),
+        target_port: port,
+    });
+    shown::Verdict { from: from.render(), to: to.render(), allowed: is_allowed, reason, via }
 }
 
 fn is_host(leader: &Leader, address: Ipv4Addr) -> bool {
@@ -281,13 +285,20 @@ impl Case {
         }
     }
 
-    fn render(&self) -> Value {
+    fn render(&self) -> shown::Party {
         match self {
             Self::Member(it) => {
                 let address = Ipv4Addr::from(it.address);
-                json!({"address": address, "task": it.task, "app": it.app, "networks": it.networks})
+                shown::Party {
+                    address: address.to_string(),
+                    task: Some(it.task.clone()),
+                    app: Some(it.app.clone()),
+                    networks: Some(it.networks.clone()),
+                }
             }
-            Self::Outside(address) => json!({"address": address}),
+            Self::Outside(address) => {
+                shown::Party { address: address.to_string(), ..Default::default() }
+            }
         }
     }
 }

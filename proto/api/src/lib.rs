@@ -9,6 +9,7 @@
 
 pub mod agents;
 pub mod masters;
+pub mod networks;
 pub mod offers;
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, masters, offers};
+use crate::{agents, masters, networks, offers};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -91,4 +91,10 @@ fn bodies_of_agents_are_as_described() {
 fn bodies_of_offers_are_as_described() {
     check::<offers::Explanation>("master", &answer("get", "/why"));
     check::<offers::Class>("master", &request("put", "/priority-classes"));
+}
+
+#[test]
+fn bodies_of_networks_are_as_described() {
+    check::<networks::Networks>("master", &answer("get", "/networks"));
+    check::<networks::Explanation>("master", &answer("get", "/networks/why"));
 }

@@ -26,7 +26,6 @@ pub use client::credential::act_as_key_holder;
 pub use cluster::deployment::{Follower, Progress};
 pub use commands::app::Definitions;
 pub use commands::join_token;
-pub use commands::network::Host as NetworkHost;
 pub use commands::{completion, context, login};
 pub use failure::{EXIT_FAILED, Failure, carry_out, fail};
 pub use output::print::{print, print_error};

@@ -1,10 +1,10 @@
 //! What the cluster has of the networks that a new definition joins.
 
+use meros_api::networks::Networks;
 use meros_draft::networks::DEFAULT;
 use meros_objects::kinds::network::Network;
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_sdk::http::StatusCode;
-use serde_json::Value;
 
 use super::objects::{Objects, namespace_of};
 use crate::client::api::Api;
@@ -43,9 +43,9 @@ fn needs_master() -> bool {
 
 /// A master of 0.2.0 has no such path.
 async fn has_pool(master: &str) -> Result<bool, Failure> {
-    match Api::master(master).get::<Value>(SUMMARY).await {
+    match Api::master(master).get::<Networks>(SUMMARY).await {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(false),
-        summary => Ok(summary?["enabled"] == true),
+        summary => Ok(summary?.enabled),
     }
 }
 
@@ -79,7 +79,7 @@ pub(crate) async fn first_missing(
     for name in names.iter().filter(|it| **it != DEFAULT) {
         let of_agents = format!("{SUMMARY}&onAgents={}", encoded(name));
         if networks.iter().all(|it| it.key.name != *name)
-            && Api::master(master).get::<Value>(&of_agents).await?["onAgents"] != true
+            && Api::master(master).get::<Networks>(&of_agents).await?.on_agents != Some(true)
         {
             return Ok(Some(((*name).to_owned(), namespace)));
         }

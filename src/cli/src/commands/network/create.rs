@@ -36,7 +36,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     }
     let created = place.objects(Network::KIND).create(&name, json!(Network { internal })).await?;
     outln!("{} is created", created.key);
-    if Hosts::read(&Api::master(&place.cluster.master)).await.is_ok_and(|it| !it.enabled) {
+    if Hosts::read(&Api::master(&place.cluster.master)).await.is_ok_and(|it| !it.0.enabled) {
         errln!("warning: {OFF}");
     }
     Ok(())

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use meros_api::networks::{Host, Networks};
 use meros_draft::json::{items, text};
 use meros_web::attention::Problem;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::OFF;
@@ -16,51 +16,33 @@ use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
 
-#[derive(Debug, Default, Deserialize)]
-pub(crate) struct Hosts {
-    pub(super) enabled: bool,
-    #[serde(default)]
-    encrypted: bool,
-    hosts: Vec<Host>,
-}
-
-/// An entry of `hosts` in the answer to `GET /networks`.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Host {
-    pub agent: String,
-    address: Option<String>,
-    subnets: Vec<String>,
-    pub connected: bool,
-    mtu: u32,
-    members: usize,
-    problems: Vec<String>,
-    shortage: Option<String>,
-}
+#[derive(Debug, Default)]
+pub(crate) struct Hosts(pub(super) Networks);
 
 impl Hosts {
     pub(crate) async fn read(master: &Api) -> Result<Self, Failure> {
-        master.get("/networks?summary=true").await
+        master.get("/networks?summary=true").await.map(Self)
     }
 
     /// The lines of `agent show`.
     pub(crate) fn facts(&self, agent: &Agent) -> Vec<(&'static str, String)> {
-        let Some(host) = self.hosts.iter().find(|it| it.agent == agent.id) else {
+        let Some(host) = self.0.hosts.iter().find(|it| it.agent == agent.id) else {
             return Vec::new();
         };
-        let problems = host.problems().map(|it| ("network", it.to_owned()));
+        let problems = host.all_problems().map(|it| ("network", it.to_owned()));
         [("subnets", host.subnets.join(", "))].into_iter().chain(problems).collect()
     }
 
     /// The problems of these agents' hosts, and those of other hosts that name one of their tunnels.
     pub(crate) fn problems_around(&self, agents: &BTreeSet<&str>) -> Vec<String> {
         let is_own = |host: &Host| host.members > 0 && agents.contains(&*host.agent);
-        let own = self.hosts.iter().filter(|it| is_own(it));
+        let own = self.0.hosts.iter().filter(|it| is_own(it));
         let tunnels = BTreeSet::from_iter(own.filter_map(|it| it.address.as_deref()));
         let names_tunnel = |problem: &str| {
             problem.split(' ').any(|it| tunnels.contains(it.trim_end_matches([',', '.', ':'])))
         };
         let mut lines = Vec::new();
-        for host in &self.hosts {
+        for host in &self.0.hosts {
             let problems = host.problems.iter().filter(|it| is_own(host) || names_tunnel(it));
             lines.extend(problems.map(|it| format!("network of {}: {it}", host.name())));
         }
@@ -69,8 +51,8 @@ impl Hosts {
 
     /// An agent that is absent has a problem of its own.
     pub(crate) fn problems(&self, agents: &[Agent]) -> Vec<Problem> {
-        let problems = self.hosts.iter().filter_map(|host| {
-            let detail = Vec::from_iter(host.problems()).join("; ");
+        let problems = self.0.hosts.iter().filter_map(|host| {
+            let detail = Vec::from_iter(host.all_problems()).join("; ");
             let agent =
                 agents.iter().take_while(|_| !detail.is_empty()).find(|it| it.id == host.agent)?;
             let state = match (host.connected, &host.shortage) {
@@ -94,7 +76,7 @@ impl Hosts {
     /// The active gateways that would send requests to members in clear. Only those that are named by their address,
     /// as after `meros init`, can be matched with a tunnel.
     pub(crate) async fn gateways_without_tunnel(&self, master: &Api) -> Vec<Problem> {
-        if !self.encrypted || self.hosts.iter().all(|host| host.members == 0) {
+        if !self.0.encrypted || self.0.hosts.iter().all(|host| host.members == 0) {
             return Vec::new();
         }
         // No app has this id, so the answer has no routes.
@@ -102,7 +84,7 @@ impl Hosts {
         let active = items(&answer["gateways"]).filter(|gateway| gateway["state"] == "active");
         let exposed = active.map(|gateway| text(&gateway["hostname"])).filter(|name| {
             name.parse().is_ok_and(|address: Ipv4Addr| !address.is_loopback())
-                && self.hosts.iter().all(|host| host.name() != *name)
+                && self.0.hosts.iter().all(|host| host.name() != *name)
         });
         let detail = "its host has no tunnel, so requests to apps cross the network in clear; on a \
             server without an agent, `meros init --no-tasks` adds one";
@@ -116,23 +98,6 @@ impl Hosts {
     }
 }
 
-impl Host {
-    /// Its address, or else its agent's id.
-    pub fn name(&self) -> &str {
-        self.address.as_deref().and_then(|it| it.split(':').next()).unwrap_or(&self.agent)
-    }
-
-    /// Its lack of subnets, and what its agent has reported.
-    pub fn faults(&self) -> impl Iterator<Item = &str> {
-        self.shortage.iter().chain(&self.problems).map(String::as_str)
-    }
-
-    fn problems(&self) -> impl Iterator<Item = &str> {
-        let outage = "the agent isn't connected to the cluster's networks, and learns of no change";
-        (!self.connected).then_some(outage).into_iter().chain(self.faults())
-    }
-}
-
 /// The host names of agents by their ids, as far as the master shows them.
 pub(super) async fn names(master: &Api) -> BTreeMap<String, String> {
     let agents = Agents::of(master).await.unwrap_or_default().into_all();
@@ -141,7 +106,7 @@ pub(super) async fn names(master: &Api) -> BTreeMap<String, String> {
 
 pub(super) async fn list(listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    let Hosts { enabled, hosts, .. } = Hosts::read(&master).await?;
+    let Hosts(Networks { enabled, hosts, .. }) = Hosts::read(&master).await?;
     if listing.format.is_data() {
         listing.format.print(&json!(hosts));
         return Ok(());
@@ -157,7 +122,7 @@ pub(super) async fn list(listing: &Listing) -> Result<(), Failure> {
             host.subnets.join(", "),
             host.mtu.to_string(),
             host.members.to_string(),
-            Vec::from_iter(host.problems()).join("; "),
+            Vec::from_iter(host.all_problems()).join("; "),
         ]);
     }
     table.print(if enabled { "no agent runs with --cluster-network" } else { OFF });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meros_draft::json::{items, text};
+use meros_api::networks::Networks;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, Spec};
@@ -21,7 +21,7 @@ pub(super) async fn list(
     Selection { namespace, listing, quiet }: Selection,
 ) -> Result<(), Failure> {
     let master = &listing.cluster.master;
-    let state: Value = Api::master(master).get("/networks").await?;
+    let state: Networks = Api::master(master).get("/networks").await?;
     let namespaces = Objects::new(master, Namespace::KIND, None).all().await?;
     let outside = Credential::namespace().is_none().then_some(DEFAULT_NAMESPACE);
     let namespaces = outside.into_iter().chain(namespaces.iter().map(|it| &*it.key.name));
@@ -30,8 +30,8 @@ pub(super) async fn list(
     networks.extend(Objects::new(master, Network::KIND, namespace).all().await?);
     networks.sort_by(|one, other| one.key.cmp(&other.key));
     let mut counts = BTreeMap::<&str, usize>::new();
-    for name in items(&state["members"]).flat_map(|it| items(&it["networks"])) {
-        *counts.entry(text(name)).or_default() += 1;
+    for name in state.members.iter().flatten().flat_map(|it| it.networks.iter()) {
+        *counts.entry(name).or_default() += 1;
     }
     let count = |it: &Object| counts.get(&*full_name(it)).copied().unwrap_or(0);
     if listing.format.is_data() {
@@ -46,7 +46,7 @@ pub(super) async fn list(
         table.row(vec![name, namespace, is_internal(network), count(network).to_string()]);
     }
     table.print_unless(quiet, &Api::master(master).none_of("networks"));
-    if state["enabled"] == false {
+    if !state.enabled {
         errln!("warning: {OFF}");
     }
     Ok(())
@@ -61,11 +61,11 @@ pub(super) async fn show(name: &str, place: &Place, format: Format) -> Result<()
         DEFAULT_NETWORK => built_in(namespace),
         _ => Objects::new(master, Network::KIND, Some(namespace.to_owned())).get(name).await?,
     };
-    let (state, name) = (Api::master(master).get::<Value>("/networks").await?, full_name(&network));
-    let members =
-        items(&state["members"]).filter(|it| items(&it["networks"]).any(|it| *it == *name));
+    let (state, name) =
+        (Api::master(master).get::<Networks>("/networks").await?, full_name(&network));
+    let members = state.members.iter().flatten().filter(|it| it.networks.contains(&name));
     if format.is_data() {
-        format.print(&with_members(&network, members.cloned().collect()));
+        format.print(&with_members(&network, json!(Vec::from_iter(members))));
         return Ok(());
     }
     facts::print([("name", name.clone()), ("internal", is_internal(&network))]);
@@ -73,9 +73,9 @@ pub(super) async fn show(name: &str, place: &Place, format: Format) -> Result<()
     let hosts = hosts::names(&Api::master(master)).await;
     let mut table = Table::new(&["ADDRESS", "APP", "TASK", "AGENT", "HOST", "READY"]);
     for member in members {
-        let cells = ["address", "app", "task", "agent"].map(|it| text(&member[it]).to_owned());
-        let host = hosts.get(text(&member["agent"])).cloned().unwrap_or_default();
-        table.row(cells.into_iter().chain([host, member["ready"].to_string()]).collect());
+        let cells = [&member.address, &member.app, &member.task, &member.agent].map(String::clone);
+        let host = hosts.get(member.agent.as_str()).cloned().unwrap_or_default();
+        table.row(cells.into_iter().chain([host, member.ready.to_string()]).collect());
     }
     table.print("no members");
     Ok(())

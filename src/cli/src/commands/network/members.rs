@@ -2,28 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use meros_api::networks::{Member, Networks};
 use meros_objects::Spec;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
-use serde::Deserialize;
 
 use crate::client::api::Api;
 use crate::cluster::tasks::short_name;
 use crate::commands::objects::{Objects, namespace_of};
 
-/// Of the answer to `GET /networks`.
-#[derive(Debug, Default, Deserialize)]
-pub(crate) struct Members {
-    pub(super) pools: Vec<String>,
-    pub(super) members: Vec<Member>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Member {
-    address: String,
-    agent: String,
-    pub(super) app: String,
-    task: String,
-}
+#[derive(Debug, Default)]
+pub(crate) struct Members(Networks);
 
 /// The addresses of members, by agent and instance: the tasks of a pod share one.
 pub(crate) struct Addresses(BTreeMap<(String, String), String>);
@@ -31,15 +19,17 @@ pub(crate) struct Addresses(BTreeMap<(String, String), String>);
 impl Members {
     /// None if the master has no networks, or doesn't show them to the user.
     pub(crate) async fn read(master: &Api) -> Self {
-        master.get("/networks").await.unwrap_or_default()
+        master.get("/networks").await.map(Self).unwrap_or_default()
     }
 
     /// Whether the app or pod `id` joins the cluster's networks by `names`, and not those of a host.
     pub(crate) async fn includes(&self, master: &str, id: &str, names: &[&str]) -> bool {
-        if self.pools.is_empty() {
+        if self.0.pools.is_empty() {
             return false;
         }
-        if names.contains(&DEFAULT_NETWORK) || self.members.iter().any(|it| it.app == id) {
+        if names.contains(&DEFAULT_NETWORK)
+            || self.0.members.iter().flatten().any(|it| it.app == id)
+        {
             return true;
         }
         let Ok(namespace) = namespace_of(master, id).await else { return false };
@@ -49,7 +39,7 @@ impl Members {
 
     pub(crate) fn into_addresses(self) -> Addresses {
         let entry = |it: Member| ((it.agent, instance_of(&it.task)), it.address);
-        Addresses(self.members.into_iter().map(entry).collect())
+        Addresses(self.0.members.into_iter().flatten().map(entry).collect())
     }
 }
 
@@ -80,8 +70,10 @@ mod tests {
             agent: "a".into(),
             app: "/shop/p".into(),
             task: "instance-shop_p.1c4b19db-aa.1".into(),
+            ..Member::default()
         };
-        let addresses = Members { pools: Vec::new(), members: vec![member] }.into_addresses();
+        let addresses = Members(Networks { members: Some(vec![member]), ..Networks::default() })
+            .into_addresses();
         let own = addresses.of("a", "shop_p.instance-1c4b19db-aa.web.1");
         assert_eq!(own.as_deref(), Some("10.200.0.2"));
         assert_eq!(addresses.of("a", "shop_p.instance-99999999-aa.web.1"), None);

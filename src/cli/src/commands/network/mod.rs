@@ -13,7 +13,6 @@ use clap::Subcommand;
 use meros_objects::Spec;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 
-pub use hosts::Host;
 pub(crate) use hosts::Hosts;
 pub(crate) use members::{Addresses, Members};
 

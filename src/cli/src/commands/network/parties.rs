@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use meros_api::networks::Networks;
 use meros_networks::Ipv4Net;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
@@ -9,7 +10,7 @@ use meros_objects::kinds::network_rule::{NetworkRule, Selector};
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_proto::spelling::suggestion;
 
-use super::{Members, split};
+use super::split;
 use crate::client::api::Api;
 use crate::client::credential::Credential;
 use crate::commands::objects::{Objects, Place};
@@ -41,7 +42,7 @@ pub(super) async fn warn(rule: &NetworkRule, place: &Place) {
 impl<'a> Known<'a> {
     async fn read(place: &'a Place) -> Result<Self, Failure> {
         let master = &place.cluster.master;
-        let state: Members = Api::master(master).get("/networks").await?;
+        let state: Networks = Api::master(master).get("/networks").await?;
         let namespaces = Objects::new(master, Namespace::KIND, None).all().await?;
         let namespaces = namespaces.iter().map(|it| &*it.key.name).chain([DEFAULT_NAMESPACE]);
         let created = Objects::new(master, Network::KIND, None).all().await?;
@@ -53,7 +54,7 @@ impl<'a> Known<'a> {
                 .map(|it| format!("{it}/{DEFAULT_NETWORK}"))
                 .chain(created)
                 .collect(),
-            apps: state.members.into_iter().map(|it| it.app).collect(),
+            apps: state.members.into_iter().flatten().map(|it| it.app).collect(),
             pools: state.pools.iter().filter_map(|it| it.parse().ok()).collect(),
         })
     }

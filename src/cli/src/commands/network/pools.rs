@@ -51,7 +51,7 @@ pub(super) async fn run(order: Order) -> Result<(), Failure> {
     match order {
         Order::List { listing, quiet } => {
             let master = Api::master(&listing.cluster.master);
-            let is_on = Hosts::read(&master).await.is_ok_and(|it| it.enabled);
+            let is_on = Hosts::read(&master).await.is_ok_and(|it| it.0.enabled);
             let none = if is_on { master.none_of("pools") } else { OFF.to_owned() };
             pools(&listing.cluster).list(listing.format, quiet, &none).await
         }

@@ -1,9 +1,9 @@
 //! `meros network why`.
 
-use meros_draft::json::{items, text};
+use meros_api::networks::{Detour, Explanation, Party};
 use meros_sdk::http::StatusCode;
 use meros_services::addresses::DEFAULT_RANGE;
-use serde_json::Value;
+use serde_json::json;
 
 use crate::client::api::Api;
 use crate::client::session::encoded;
@@ -37,30 +37,28 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
         [&from, &to, &port, &virtual_ip_range].map(|it| encoded(it));
     let path =
         format!("/networks/why?from={from}&to={to}&port={port_query}&virtualIpRange={range}");
-    let answer = Api::master(&listing.cluster.master).get::<Value>(&path).await;
+    let answer = Api::master(&listing.cluster.master).get::<Explanation>(&path).await;
     let answer = answer.map_err(|it| match it.has_status(StatusCode::NOT_FOUND) {
         true => it.or_hint(PARTIES),
         false => it,
     })?;
     if listing.format.is_data() {
-        listing.format.print(&answer);
+        listing.format.print(&json!(answer));
         return Ok(());
     }
-    for verdict in items(&answer["verdicts"]) {
-        let may = if verdict["allowed"] == true { "may" } else { "may not" };
-        let (from, to, reason) =
-            (party(&verdict["from"]), party(&verdict["to"]), &verdict["reason"]);
-        let way = match &verdict["via"] {
-            Value::Null => port.clone(),
-            via => {
-                let (kind, address) = (text(&via["kind"]), text(&via["address"]));
-                format!("{} by the {kind} {address}:{port}", via["targetPort"])
+    for verdict in answer.verdicts {
+        let may = if verdict.allowed { "may" } else { "may not" };
+        let (from, to, reason) = (party(&verdict.from), party(&verdict.to), &verdict.reason);
+        let way = match &verdict.via {
+            None => port.clone(),
+            Some(Detour { kind, address, target_port }) => {
+                format!("{target_port} by the {kind} {address}:{port}")
             }
         };
-        outln!("{}", escape(&format!("{from} {may} connect to {to} on {way}: {}", text(reason))));
+        outln!("{}", escape(&format!("{from} {may} connect to {to} on {way}: {reason}")));
     }
-    for it in items(&answer["problems"]) {
-        outln!("{}", escape(&format!("agent {}: {}", text(&it["agent"]), text(&it["problem"]))));
+    for it in answer.problems {
+        outln!("{}", escape(&format!("agent {}: {}", it.agent, it.problem)));
     }
     Ok(())
 }
@@ -73,11 +71,11 @@ fn app_of(name: String) -> String {
     }
 }
 
-fn party(party: &Value) -> String {
+fn party(party: &Party) -> String {
     let name =
-        ["app", "task", "address"].map(|it| text(&party[it])).into_iter().find(|it| !it.is_empty());
-    match Vec::from_iter(items(&party["networks"]).map(text)).join(", ") {
-        networks if networks.is_empty() => name.unwrap_or_default().to_owned(),
-        networks => format!("{} (in {networks})", name.unwrap_or_default()),
+        party.app.iter().chain(&party.task).find(|it| !it.is_empty()).unwrap_or(&party.address);
+    match party.networks.as_deref().unwrap_or_default() {
+        [] => name.clone(),
+        networks => format!("{name} (in {})", networks.join(", ")),
     }
 }
