@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_api::services::{Backend, Balancer, FailedAgent, Service, Services};
 use meros_master_services::EndpointViewer;
 use meros_master_term::jsonp::json;
 use meros_master_term::low_priority::run_at_low_priority;
@@ -15,7 +16,7 @@ use meros_proto::services::endpoint::Readiness;
 use meros_services::Entry;
 use meros_services::liveness::Report;
 use meros_services::routes::{self, Frontend};
-use serde_json::{Value, json};
+use serde_json::json;
 use warp::reply::Response;
 
 use crate::api::Api;
@@ -38,7 +39,8 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
             let awaited = api.endpoints.awaited_reports().await;
             let reports = api.endpoints.reports().await;
             let prefix = request.query.filled("task_prefix").unwrap_or_default().to_owned();
-            let text = move || render(&entries, &prefix, &reports, awaited, &viewer).to_string();
+            let text =
+                move || json!(render(&entries, &prefix, &reports, awaited, &viewer)).to_string();
             run_at_low_priority(text).await
         }
         None => None,
@@ -56,8 +58,8 @@ fn render(
     reports: &[Report],
     awaited: usize,
     viewer: &EndpointViewer,
-) -> Value {
-    let mut services = BTreeMap::<Frontend, Vec<Value>>::new();
+) -> Services {
+    let mut services = BTreeMap::<Frontend, Vec<Backend>>::new();
     let all_groups = ["*".to_owned()];
     // Other tasks share only virtual addresses and published ports with them.
     let (part, routed) = (format!("/{prefix}"), Filter { routed: true, ..Filter::default() });
@@ -71,21 +73,21 @@ fn render(
             let is_service_port = frontend.host == routes::Host::Agent
                 && !port.published_ports.contains(&frontend.port.into());
             let is_local = routes::is_published_locally(&frontend, port);
-            services.entry(frontend).or_default().push(json!({
-                "task_id": task.id,
-                "name": task.name,
-                "framework_id": task.framework_id,
-                "agent_id": task.agent_id,
-                "address": routes::backend(task, port, None),
-                "ready": task.readiness() == Readiness::Ready,
-                "suspect": task.suspect,
-                "weight": port.weight,
-                "local": is_local,
-                "groups": is_service_port.then_some(&port.service_port_groups),
-            }));
+            services.entry(frontend).or_default().push(Backend {
+                task_id: task.id.clone(),
+                name: task.name.clone(),
+                framework_id: task.framework_id.clone(),
+                agent_id: task.agent_id.clone(),
+                address: routes::backend(task, port, None).map(|it| it.to_string()),
+                ready: task.readiness() == Readiness::Ready,
+                suspect: task.suspect,
+                weight: port.weight,
+                local: is_local,
+                groups: is_service_port.then(|| port.service_port_groups.clone()),
+            });
         }
     }
-    let is_chosen = |it: &Value| it["task_id"].as_str().is_some_and(|it| it.starts_with(prefix));
+    let is_chosen = |it: &Backend| it.task_id.starts_with(prefix);
     services.retain(|_, backends| backends.iter().any(is_chosen));
     let is_balancer = |it: &&Report| !it.is_suspect && !it.heartbeat.publish_address.is_empty();
     let balancers = Vec::from_iter(reports.iter().filter(is_balancer));
@@ -95,25 +97,34 @@ fn render(
             failures.entry(&failed.frontend).or_default().push((report, &failed.cause));
         }
     }
-    let failure = |(report, cause): &(&Report, &str)| json!({"agent_id": report.agent, "agent": report.address, "cause": cause});
-    let service = |(frontend, backends): (Frontend, Vec<Value>)| {
-        let failed = failures.get(&*frontend.to_string()).map_or(&[][..], Vec::as_slice);
-        json!({
-            "host": frontend.host.to_string(),
-            "port": frontend.port,
-            "protocol": frontend.protocol.to_string(),
-            "backends": backends,
-            "failed_agents": failed.len(),
-            "failures": Value::from_iter(failed.iter().take(NAMED_MAX).map(failure)),
-        })
+    let failure = |(report, cause): &(&Report, &str)| FailedAgent {
+        agent_id: report.agent.clone(),
+        agent: report.address.to_string(),
+        cause: (*cause).to_owned(),
     };
-    let balancer = |it: &&Report| json!({"agent_id": it.agent, "agent": it.address, "publish_address": it.heartbeat.publish_address});
-    let silent = Vec::from_iter(reports.iter().filter(|it| it.is_suspect).map(|it| &it.agent));
-    json!({
-        "silent_agents": silent,
-        "services": Value::from_iter(services.into_iter().map(service)),
-        "awaited_agents": awaited,
-        "balancing_agents": balancers.len(),
-        "balancers": Value::from_iter(balancers.iter().take(NAMED_MAX).map(balancer)),
-    })
+    let service = |(frontend, backends): (Frontend, Vec<Backend>)| {
+        let failed = failures.get(&*frontend.to_string()).map_or(&[][..], Vec::as_slice);
+        Service {
+            host: frontend.host.to_string(),
+            port: frontend.port,
+            protocol: frontend.protocol.to_string(),
+            backends,
+            failed_agents: failed.len(),
+            failures: Vec::from_iter(failed.iter().take(NAMED_MAX).map(failure)),
+        }
+    };
+    let balancer = |it: &&Report| Balancer {
+        agent_id: it.agent.clone(),
+        agent: it.address.to_string(),
+        publish_address: it.heartbeat.publish_address.clone(),
+    };
+    let silent =
+        Vec::from_iter(reports.iter().filter(|it| it.is_suspect).map(|it| it.agent.clone()));
+    Services {
+        silent_agents: silent,
+        services: Vec::from_iter(services.into_iter().map(service)),
+        awaited_agents: awaited,
+        balancing_agents: Some(balancers.len()),
+        balancers: Vec::from_iter(balancers.iter().take(NAMED_MAX).map(balancer)),
+    }
 }

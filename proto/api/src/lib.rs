@@ -11,6 +11,7 @@ pub mod agents;
 pub mod masters;
 pub mod networks;
 pub mod offers;
+pub mod services;
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, masters, networks, offers};
+use crate::{agents, masters, networks, offers, services};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -97,4 +97,9 @@ fn bodies_of_offers_are_as_described() {
 fn bodies_of_networks_are_as_described() {
     check::<networks::Networks>("master", &answer("get", "/networks"));
     check::<networks::Explanation>("master", &answer("get", "/networks/why"));
+}
+
+#[test]
+fn bodies_of_services_are_as_described() {
+    check::<services::Services>("master", &answer("get", "/services"));
 }

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use meros_draft::json::{items, text};
-use serde_json::Value;
+use meros_api::services::{self, Backend, Balancer, Service};
 use tokio::time::{Instant, sleep};
 
 use super::tasks::{app_of, in_task_id};
@@ -17,7 +16,7 @@ const NAMED_MAX: usize = 5;
 const REPORT_WAIT: Duration = Duration::from_secs(3);
 
 /// The master's answer to `/services`. Earlier releases have no reports of agents in it.
-pub(crate) struct Services(pub(crate) Value);
+pub(crate) struct Services(pub(crate) services::Services);
 
 impl Services {
     pub(crate) async fn read(master: &Api) -> Result<Self, Failure> {
@@ -43,26 +42,26 @@ impl Services {
 
     /// Whether what the reporting agents say can be taken for all.
     pub(crate) fn is_complete(&self) -> bool {
-        self.0["awaited_agents"].as_u64().unwrap_or(0) == 0
+        self.0.awaited_agents == 0
     }
 
     /// The ids of the agents whose heartbeats have stopped. None for a caller who may not read them.
     pub(crate) async fn silent_agents(master: &Api) -> Vec<String> {
-        let answer: Value = master.get("/services?only=agents").await.unwrap_or_default();
-        items(&answer["silent_agents"]).map(|id| text(id).to_owned()).collect()
+        let answer = master.get::<services::Services>("/services?only=agents").await;
+        answer.unwrap_or_default().silent_agents
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Value> {
-        items(&self.0["services"])
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Service> {
+        self.0.services.iter()
     }
 
     /// The first of the agents that have a load balancer.
-    pub(crate) fn balancers(&self) -> impl Iterator<Item = &Value> {
-        items(&self.0["balancers"])
+    pub(crate) fn balancers(&self) -> impl Iterator<Item = &Balancer> {
+        self.0.balancers.iter()
     }
 
-    pub(crate) fn is_open_nowhere(&self, service: &Value) -> bool {
-        self.is_complete() && service["failed_agents"] != 0 && self.open_on(service) == Some(0)
+    pub(crate) fn is_open_nowhere(&self, service: &Service) -> bool {
+        self.is_complete() && service.failed_agents != 0 && self.open_on(service) == Some(0)
     }
 
     /// What is wrong with the ports and virtual addresses of an app or pod.
@@ -70,13 +69,13 @@ impl Services {
         let mut lines = Vec::new();
         for service in self.all().filter(|service| leads_to(service, app)) {
             lines.extend(problem(service));
+            let suspect = service.backends.iter().filter(|it| is_of(it, app) && it.suspect);
             let suspect =
-                items(&service["backends"]).filter(|it| is_of(it, app) && it["suspect"] == true);
-            let suspect = list(suspect.map(|backend| text(&backend["address"])).take(NAMED_MAX));
+                list(suspect.filter_map(|backend| backend.address.as_deref()).take(NAMED_MAX));
             if !suspect.is_empty() {
                 lines.push(format!("{} avoids {suspect}: the agent is silent", address(service)));
             }
-            let others = items(&service["backends"]).filter(|it| !is_of(it, app));
+            let others = service.backends.iter().filter(|it| !is_of(it, app));
             let others = owners(others);
             if !others.is_empty() {
                 lines.push(format!("{} also leads to tasks of {others}", address(service)));
@@ -85,31 +84,31 @@ impl Services {
         lines
     }
 
-    pub(crate) fn open_on(&self, service: &Value) -> Option<u64> {
-        let balancing = self.0["balancing_agents"].as_u64()?;
-        let wanted = limited_to(service).map_or(balancing, |it| balancing.min(it.len() as u64));
-        Some(wanted.saturating_sub(service["failed_agents"].as_u64()?))
+    pub(crate) fn open_on(&self, service: &Service) -> Option<usize> {
+        let balancing = self.0.balancing_agents?;
+        let wanted = limited_to(service).map_or(balancing, |it| balancing.min(it.len()));
+        Some(wanted.saturating_sub(service.failed_agents))
     }
 }
 
 /// The ids of the agents that open a port with the mode `local`; `None` if all agents open it.
-pub(crate) fn limited_to(service: &Value) -> Option<BTreeSet<&str>> {
-    let is_local = items(&service["backends"]).map(|it| it["local"] == true).min()?;
-    let usable = items(&service["backends"]).filter(|it| it["ready"] == true && it["weight"] != 0);
-    is_local.then(|| usable.map(|it| text(&it["agent_id"])).collect())
+pub(crate) fn limited_to(service: &Service) -> Option<BTreeSet<&str>> {
+    let is_local = service.backends.iter().map(|it| it.local).min()?;
+    let usable = service.backends.iter().filter(|it| it.ready && it.weight != 0);
+    is_local.then(|| usable.map(|it| it.agent_id.as_str()).collect())
 }
 
 /// Whether tasks of an app or pod are behind a service.
-pub(crate) fn leads_to(service: &Value, app: &str) -> bool {
-    items(&service["backends"]).any(|backend| is_of(backend, app))
+pub(crate) fn leads_to(service: &Service, app: &str) -> bool {
+    service.backends.iter().any(|backend| is_of(backend, app))
 }
 
 /// Names the agents that couldn't open a service, and why.
-pub(crate) fn problem(service: &Value) -> Option<String> {
+pub(crate) fn problem(service: &Service) -> Option<String> {
     let mut agents = BTreeMap::<&str, Vec<&str>>::new();
-    for failure in items(&service["failures"]) {
-        let host = text(&failure["agent"]).rsplit_once(':').map_or("", |(host, _)| host);
-        agents.entry(text(&failure["cause"])).or_default().push(host);
+    for failure in &service.failures {
+        let host = failure.agent.rsplit_once(':').map_or("", |(host, _)| host);
+        agents.entry(failure.cause.as_str()).or_default().push(host);
     }
     let named: usize = agents.values().map(|hosts| hosts.len().min(NAMED_MAX)).sum();
     let causes = agents
@@ -117,25 +116,25 @@ pub(crate) fn problem(service: &Value) -> Option<String> {
         .map(|(cause, hosts)| format!("{}: {cause}", list(hosts.iter().copied().take(NAMED_MAX))));
     let mut line =
         format!("{} isn't open on {}", address(service), Vec::from_iter(causes).join("; on "));
-    match service["failed_agents"].as_u64()?.saturating_sub(named as u64) {
+    match service.failed_agents.saturating_sub(named) {
         0 => {}
         more => line += &format!("; nor on {more} more"),
     }
     (named > 0).then_some(line)
 }
 
-pub(crate) fn address(service: &Value) -> String {
-    format!("{}:{}/{}", text(&service["host"]), service["port"], text(&service["protocol"]))
+pub(crate) fn address(service: &Service) -> String {
+    format!("{}:{}/{}", service.host, service.port, service.protocol)
 }
 
 /// The ids of the apps and pods that backends belong to; the names of other tasks.
-pub(crate) fn owners<'a>(backends: impl Iterator<Item = &'a Value>) -> String {
-    let owner = |it: &Value| app_of(text(&it["task_id"])).unwrap_or(text(&it["name"]).to_owned());
+pub(crate) fn owners<'a>(backends: impl Iterator<Item = &'a Backend>) -> String {
+    let owner = |it: &Backend| app_of(it.task_id.as_str()).unwrap_or(it.name.clone());
     list(Vec::from_iter(backends.map(owner)).iter().map(String::as_str))
 }
 
-fn is_of(backend: &Value, app: &str) -> bool {
-    let rest = text(&backend["task_id"]).strip_prefix(&in_task_id(app));
+fn is_of(backend: &Backend, app: &str) -> bool {
+    let rest = backend.task_id.strip_prefix(&in_task_id(app));
     rest.is_some_and(|rest| rest.starts_with(".instance-"))
 }
 

@@ -1,7 +1,5 @@
 //! `meros service`: the virtual addresses, published ports and service ports, with their tasks.
 
-use meros_draft::json::{items, text};
-
 use crate::client::api::{Api, TASK_RIGHTS};
 use crate::cluster::services::{Services, address, limited_to, list, owners, problem};
 use crate::failure::Failure;
@@ -19,22 +17,22 @@ pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     let services = Services::read(&master).await?;
     if listing.format.is_data() {
-        listing.format.print(&services.0["services"]);
+        listing.format.print(&serde_json::json!(services.0.services));
         return Ok(());
     }
     let mut table =
         Table::new(&["ADDRESS", "ON", "READY", "TASKS"]).wide(listing.format, &["BACKENDS"]);
     for service in services.all() {
-        let backends = || items(&service["backends"]);
-        let ready =
-            || backends().filter(|backend| backend["ready"] == true && backend["suspect"] != true);
-        let groups = list(backends().flat_map(|backend| items(&backend["groups"])).map(text));
-        let agents = match backends().all(|backend| backend["groups"].is_array()) {
+        let backends = || service.backends.iter();
+        let ready = || backends().filter(|backend| backend.ready && !backend.suspect);
+        let groups =
+            list(backends().flat_map(|backend| &backend.groups).flatten().map(String::as_str));
+        let agents = match backends().all(|backend| backend.groups.is_some()) {
             true if groups.is_empty() => "group *".to_owned(),
             true => format!("group {groups}"),
             false if services.is_open_nowhere(service) => "no agent".to_owned(),
-            false => match (services.open_on(service), service["failed_agents"].as_u64()) {
-                (Some(open), Some(failed @ 1..)) => format!("{open} of {} agents", open + failed),
+            false => match (services.open_on(service), service.failed_agents) {
+                (Some(open), failed @ 1..) => format!("{open} of {} agents", open + failed),
                 _ if limited_to(service).is_some() => "its ready tasks' agents".to_owned(),
                 _ => "all agents".to_owned(),
             },
@@ -44,7 +42,7 @@ pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
             agents,
             format!("{}/{}", ready().count(), backends().count()),
             owners(backends()),
-            list(ready().map(|backend| text(&backend["address"]))),
+            list(ready().filter_map(|backend| backend.address.as_deref())),
         ]);
     }
     let none = "has a VIP label, a published port or a service port";

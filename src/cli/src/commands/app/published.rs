@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use meros_api::services::{Balancer, Service};
 use meros_draft::json::{items, text};
 use meros_proto::labels::GLOBAL;
 use meros_services::labels::{PUBLISH, PUBLISH_LOCAL, WEIGHT};
@@ -140,10 +141,10 @@ impl PublishedPorts {
         };
         // `--master` may be the default address, and belong to another cluster.
         let info: Value = marathon.get("/v2/info").await.unwrap_or_default();
-        let cluster = |id| text(id).rsplit_once('-').map(|(cluster, _)| cluster);
+        let cluster = |id| str::rsplit_once(id, '-').map(|(cluster, _)| cluster);
         // An agent may still have the port of an app that was just removed.
         sleep(CLOSE_LIMIT).await;
-        if cluster(&info["frameworkId"]) != cluster(&balancers[0]["agent_id"])
+        if cluster(text(&info["frameworkId"])) != cluster(&balancers[0].agent_id)
             || !is_taken(taken).await
         {
             return Ok(());
@@ -328,17 +329,15 @@ fn publications(id: &str, definition: &Value) -> Vec<Publication> {
 }
 
 impl Publication {
-    fn service<'a>(&self, services: &'a Services) -> Option<&'a Value> {
+    fn service<'a>(&self, services: &'a Services) -> Option<&'a Service> {
         let host = if self.is_local { "127.0.0.1" } else { "*" };
         services.all().find(|it| {
-            it["host"] == host
-                && it["port"] == self.port.number
-                && it["protocol"] == self.port.protocol
+            it.host == host && it.port == self.port.number && it.protocol == self.port.protocol
         })
     }
 
     /// The same, once a task of the app runs.
-    fn own_service<'a>(&self, services: &'a Services) -> Option<&'a Value> {
+    fn own_service<'a>(&self, services: &'a Services) -> Option<&'a Service> {
         self.service(services).filter(|service| services::leads_to(service, &self.app))
     }
 
@@ -365,9 +364,9 @@ impl Publication {
     }
 
     /// `None`: only clients on the agent's host reach it, which this one may not be.
-    fn address_at(&self, balancer: &Value) -> Option<SocketAddr> {
-        let agent = text(&balancer["agent"]).parse::<SocketAddr>().ok()?.ip();
-        let published: IpAddr = text(&balancer["publish_address"]).parse().ok()?;
+    fn address_at(&self, balancer: &Balancer) -> Option<SocketAddr> {
+        let agent = balancer.agent.parse::<SocketAddr>().ok()?.ip();
+        let published: IpAddr = balancer.publish_address.parse().ok()?;
         let ip = match self.is_local {
             true => {
                 std::net::UdpSocket::bind((agent, 0)).ok().map(|_| Ipv4Addr::LOCALHOST.into())?
@@ -382,9 +381,9 @@ impl Publication {
     async fn answering(&self, services: &Services, mut progress: Progress) -> Option<String> {
         let service = self.own_service(services)?;
         let limit = services::limited_to(service);
-        let is_open = |it: &&Value| {
-            items(&service["failures"]).all(|failure| failure["agent_id"] != it["agent_id"])
-                && limit.as_ref().is_none_or(|agents| agents.contains(text(&it["agent_id"])))
+        let is_open = |it: &&Balancer| {
+            service.failures.iter().all(|failure| failure.agent_id != it.agent_id)
+                && limit.as_ref().is_none_or(|agents| agents.contains(it.agent_id.as_str()))
         };
         let Self { app, port, target, .. } = self;
         if services.balancers().next().is_none() {
@@ -433,15 +432,14 @@ impl Publication {
 }
 
 /// The agent's own port must answer too, or else its address may be that of a tunnel on this machine.
-async fn is_taken_at(balancer: &Value, publication: &Publication) -> bool {
+async fn is_taken_at(balancer: &Balancer, publication: &Publication) -> bool {
     let accepts = async |address: Option<SocketAddr>| match address {
         Some(address) => {
             matches!(timeout(CONNECT_LIMIT, TcpStream::connect(address)).await, Ok(Ok(_)))
         }
         None => false,
     };
-    accepts(publication.address_at(balancer)).await
-        && accepts(text(&balancer["agent"]).parse().ok()).await
+    accepts(publication.address_at(balancer)).await && accepts(balancer.agent.parse().ok()).await
 }
 
 /// Sends nothing. `None`: the address can't be reached from here.
