@@ -60,6 +60,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-master-routing",
         &[
+            "meros-api",
             "meros-gateway-link",
             "meros-objects",
             "meros-proto",
@@ -103,15 +104,16 @@ const ARROWS: &[(&str, &[&str])] = &[
         "meros-service",
         &[
             "meros-access",
+            "meros-api",
             "meros-objects",
             "meros-placement",
             "meros-plugin-api",
             "meros-plugin-host",
             "meros-proto",
             "meros-runtime",
+            "meros-web",
             "meros-sdk",
             "meros-service-core",
-            "meros-web",
         ],
     ),
     ("meros-autoscale", &[]),
@@ -210,6 +212,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "meros-master-gateway",
         &[
             "meros-access",
+            "meros-api",
             "meros-master-secrets",
             "meros-master-services",
             "meros-master-routing",

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use meros_api::gateways::View;
 use meros_placement::Agent;
 use meros_proto::ids::AgentId;
 use meros_proto::v1::master;
@@ -33,10 +34,10 @@ impl OperatorClient {
     pub async fn gateway_ports(&self) -> Option<Vec<u16>> {
         // No route leads to this app, so the answer has only the gateways.
         let answer = self.request(Method::GET, "/gateways?app=/", "").await.ok()?;
-        let shown: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
-        let gateways = shown["gateways"].as_array()?.iter();
-        let addresses = gateways.flat_map(|it| [&it["http_address"], &it["https_address"]]);
-        Some(addresses.filter_map(|it| it.as_str()?.rsplit_once(':')?.1.parse().ok()).collect())
+        let shown: View = serde_json::from_slice(&answer.body).ok()?;
+        let gateways = shown.gateways.iter();
+        let addresses = gateways.flat_map(|it| [&it.http_address, &it.https_address]);
+        Some(addresses.filter_map(|it| it.rsplit_once(':')?.1.parse().ok()).collect())
     }
 
     /// The usable agents, including those that have yet to reconnect after a failover.

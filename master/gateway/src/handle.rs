@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use meros_access::Guard;
-use meros_master_routing::view::{View, Viewer};
+use meros_api::gateways::View;
+use meros_master_routing::view::Viewer;
 use meros_master_routing::{Routing, Snapshot};
 use meros_master_secrets::Secrets;
 use meros_objects::Key;

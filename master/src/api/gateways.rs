@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use meros_api::gateways::View;
 use meros_master_routing::Routing;
-use meros_master_routing::view::View;
 use meros_master_term::jsonp::json;
 use meros_master_term::request::{Request, is_read};
 use meros_master_term::respond::Rejection;

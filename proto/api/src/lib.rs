@@ -8,6 +8,7 @@
 #![allow(missing_docs, reason = "docs/openapi describes the fields")]
 
 pub mod agents;
+pub mod gateways;
 pub mod masters;
 pub mod networks;
 pub mod offers;

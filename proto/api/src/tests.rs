@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, masters, networks, offers, services};
+use crate::{agents, gateways, masters, networks, offers, services};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -102,4 +102,9 @@ fn bodies_of_networks_are_as_described() {
 #[test]
 fn bodies_of_services_are_as_described() {
     check::<services::Services>("master", &answer("get", "/services"));
+}
+
+#[test]
+fn bodies_of_gateways_are_as_described() {
+    check::<gateways::View>("master", &answer("get", "/gateways"));
 }

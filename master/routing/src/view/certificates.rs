@@ -3,39 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use meros_api::gateways::{CertificateView, Trouble};
 use meros_objects::kinds::acme::{AcmeCertificate, OrderStatus};
 use meros_objects::kinds::certificate::Certificate;
 use meros_objects::{Key, Spec};
 use meros_proto::time::Timestamp;
-use serde::Serialize;
 
-use super::Trouble;
 use crate::certificates::is_supplied;
 use crate::orders::due_at;
 use crate::{Loaded, Snapshot};
 
 /// A certificate is expiring for the last sixth of its life, but at most for so long.
 const WARNING_MAX: Duration = Duration::from_hours(14 * 24);
-
-#[derive(Debug, Serialize)]
-pub struct CertificateView {
-    pub name: String,
-    pub namespace: String,
-    /// `secret` or `acme`.
-    pub source: &'static str,
-    pub state: &'static str,
-    /// Those for which gateways show it.
-    pub domains: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub expires: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub next_order: Option<String>,
-    pub failures: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub problem: Option<String>,
-    #[serde(skip)]
-    pub not_after: Option<Timestamp>,
-}
 
 impl Snapshot {
     pub(super) fn certificate_views(&self) -> BTreeMap<Key, CertificateView> {
@@ -51,16 +30,17 @@ impl Snapshot {
         for domain in BTreeSet::from_iter(stored.chain(wanted)) {
             let (key, stored) = (Key::of::<AcmeCertificate>("", domain), self.ordered(domain));
             let namespace = self.objects.owner_of_domain(domain).to_owned();
-            let mut view = CertificateView { namespace, source: "acme", ..self.stored_view(&key) };
+            let mut view =
+                CertificateView { namespace, source: "acme".to_owned(), ..self.stored_view(&key) };
             match (needs.get(domain), &account) {
                 (Some(need), Some((account, spec))) => {
                     let due = due_at(stored, account).max(self.now);
                     let obstacle = self.order_for(domain, need, spec, &counts).err();
-                    view.add_orders(stored.map(OrderStatus::of).unwrap_or_default(), due);
+                    add_orders(&mut view, stored.map(OrderStatus::of).unwrap_or_default(), due);
                     view.problem = obstacle.filter(|_| due == self.now).or(view.problem);
                 }
-                (Some(_), None) if view.not_after.is_some() => {}
-                _ => (view.state, view.problem) = ("unused", None),
+                (Some(_), None) if view.expires.is_some() => {}
+                _ => (view.state, view.problem) = ("unused".to_owned(), None),
             }
             all.insert(key, view);
         }
@@ -84,41 +64,38 @@ impl Snapshot {
         CertificateView {
             name: key.name.clone(),
             namespace: key.namespace.clone(),
-            source: "secret",
-            state,
+            source: "secret".to_owned(),
+            state: state.to_owned(),
             domains,
             expires: not_after.map(|it| it.to_string()),
             next_order: None,
             failures: problem.is_some().into(),
             problem: problem.or(notice),
-            not_after,
         }
     }
 }
 
-impl CertificateView {
-    fn add_orders(&mut self, status: OrderStatus, due: Timestamp) {
-        self.next_order = Some(due.to_string());
-        if status.failures > 0 {
-            self.failures = status.failures;
-            self.problem =
-                Some(format!("the last order failed: {}; the next is at {due}", status.error));
-        } else if self.not_after.is_none() && self.problem.is_none() {
-            self.state = "pending";
-        }
+fn add_orders(view: &mut CertificateView, status: OrderStatus, due: Timestamp) {
+    view.next_order = Some(due.to_string());
+    if status.failures > 0 {
+        view.failures = status.failures;
+        view.problem =
+            Some(format!("the last order failed: {}; the next is at {due}", status.error));
+    } else if view.expires.is_none() && view.problem.is_none() {
+        view.state = "pending".to_owned();
     }
+}
 
-    /// A namespace sees the state of its ordered certificates as it does that of its own.
-    pub(super) fn key_for_rights(&self) -> Key {
-        Key::of::<Certificate>(&self.namespace, &self.name)
-    }
+/// A namespace sees the state of its ordered certificates as it does that of its own.
+pub(super) fn key_for_rights(view: &CertificateView) -> Key {
+    Key::of::<Certificate>(&view.namespace, &view.name)
+}
 
-    pub(super) fn is_near_its_end(&self) -> bool {
-        matches!(self.state, "expiring" | "expired")
-    }
+pub(super) fn is_near_its_end(view: &CertificateView) -> bool {
+    matches!(&*view.state, "expiring" | "expired")
+}
 
-    pub(super) fn trouble(&self) -> Option<Trouble> {
-        let (name, detail) = (self.key_for_rights().title(), self.problem.clone()?);
-        Some(Trouble { kind: "certificate", name, state: self.state, detail })
-    }
+pub(super) fn trouble(view: &CertificateView) -> Option<Trouble> {
+    let (name, detail) = (key_for_rights(view).title(), view.problem.clone()?);
+    Some(Trouble { kind: "certificate".to_owned(), name, state: view.state.clone(), detail })
 }

@@ -6,17 +6,17 @@ mod routes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meros_api::gateways::{DomainView, GatewayView, Trouble, View};
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::route::Route;
 use meros_objects::{Key, Spec};
+use meros_proto::time::Timestamp;
 use meros_services::Entry;
 use meros_usage_link::AppKey;
-use serde::Serialize;
 
 use crate::Snapshot;
 use crate::followers::Gateway;
-pub use certificates::CertificateView;
-pub use routes::{AddressView, BackendView, RouteView};
+use routes::CheckedRoute;
 
 /// What a view is made for.
 pub struct Viewer<'a> {
@@ -27,56 +27,20 @@ pub struct Viewer<'a> {
     pub tasks_of: &'a dyn Fn(&AppKey) -> Vec<Arc<Entry>>,
 }
 
-#[derive(Debug, Default, Serialize)]
-pub struct View {
-    pub gateways: Vec<GatewayView>,
-    pub routes: Vec<RouteView>,
-    pub domains: Vec<DomainView>,
-    pub certificates: Vec<CertificateView>,
-    /// What won't get better by itself.
-    pub attention: Vec<Trouble>,
-}
-
-#[derive(Debug, Serialize)]
-pub struct GatewayView {
-    pub hostname: String,
-    pub version: String,
-    pub groups: Vec<String>,
-    pub state: &'static str,
-    pub http_address: String,
-    pub https_address: String,
-    /// It has applied all routes and certificates.
-    pub current: bool,
-    pub problems: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-pub struct DomainView {
-    pub name: String,
-    pub namespace: String,
-}
-
-#[derive(Debug, Serialize)]
-pub struct Trouble {
-    pub kind: &'static str,
-    pub name: String,
-    pub state: &'static str,
-    pub detail: String,
-}
-
 impl Snapshot {
     pub fn view(&self, viewer: &Viewer<'_>) -> View {
         // A gateway's own words may name any namespace's certificates.
         let sees_all = (viewer.sees)(&Key::of::<Domain>("", "*"));
-        let gateways = self.gateways.iter().map(|it| GatewayView::of(&it.0, it.1, sees_all));
+        let gateways = self.gateways.iter().map(|it| gateway_view(&it.0, it.1, sees_all));
         let mut gateways = Vec::from_iter(gateways);
         let mut certificates = self.certificate_views();
         let routes = self.route_views(viewer, &gateways, &certificates);
         gateways.sort_by(|one, other| one.hostname.cmp(&other.hostname));
-        let used = routes.iter().flat_map(|it| &it.addresses).flat_map(|it| &it.certificate_key);
+        let used = routes.iter().flat_map(|it| &it.certificates);
         let used = BTreeSet::from_iter(used);
         certificates.retain(|key, it| {
-            (viewer.app.is_none() || used.contains(key)) && (viewer.sees)(&it.key_for_rights())
+            (viewer.app.is_none() || used.contains(key))
+                && (viewer.sees)(&certificates::key_for_rights(it))
         });
         let grants = self.objects.list(Domain::KIND.name, None).filter_map(|it| {
             let Domain { namespace } = it.spec().filter(|_| viewer.app.is_none())?;
@@ -84,14 +48,14 @@ impl Snapshot {
                 .then(|| DomainView { name: it.key.name.clone(), namespace })
         });
         let certificates = Vec::from_iter(certificates.into_values());
-        let attention = (gateways.iter().filter_map(GatewayView::trouble))
-            .chain(routes.iter().filter_map(RouteView::trouble))
-            .chain(certificates.iter().filter_map(CertificateView::trouble));
+        let attention = (gateways.iter().filter_map(trouble))
+            .chain(routes.iter().filter_map(CheckedRoute::trouble))
+            .chain(certificates.iter().filter_map(certificates::trouble));
         View {
             attention: attention.collect(),
             domains: grants.collect(),
             gateways,
-            routes,
+            routes: routes.into_iter().map(|it| it.view).collect(),
             certificates,
         }
     }
@@ -106,14 +70,17 @@ impl Snapshot {
             ("with_problems", gateways().filter(|it| !it.problems.is_empty()).count()),
             ("routes", self.routes.len()),
             ("certificates_failing", used.values().filter(|it| it.failures > 0).count()),
-            ("certificates_expiring", used.values().filter(|it| it.is_near_its_end()).count()),
+            (
+                "certificates_expiring",
+                used.values().filter(|it| certificates::is_near_its_end(it)).count(),
+            ),
         ] {
             put(&format!("gateways/{name}"), count as f64);
         }
         for it in used.values() {
             let prefix = format!("certificates/{}/{}/{}", it.source, it.namespace, it.name);
             put(&format!("{prefix}/failures"), it.failures.into());
-            if let Some(end) = it.not_after {
+            if let Some(end) = it.expires.as_deref().and_then(Timestamp::parse) {
                 put(
                     &format!("{prefix}/expires_in_secs"),
                     end.as_secs_f64() - self.now.as_secs_f64(),
@@ -123,29 +90,33 @@ impl Snapshot {
     }
 }
 
-impl GatewayView {
-    fn of(gateway: &Gateway, current: bool, shows_problems: bool) -> Self {
-        let Gateway { hello, state } = gateway.clone();
-        Self {
-            state: match (gateway.is_open(), state.problems.is_empty()) {
-                _ if state.draining => "draining",
-                (true, true) => "active",
-                (true, false) => "degraded",
-                (false, true) => "idle",
-                (false, false) => "failed",
-            },
-            hostname: hello.hostname,
-            version: hello.version,
-            groups: hello.groups,
-            http_address: state.http_address,
-            https_address: state.https_address,
-            current,
-            problems: if shows_problems { state.problems } else { Vec::new() },
+fn gateway_view(gateway: &Gateway, current: bool, shows_problems: bool) -> GatewayView {
+    let Gateway { hello, state } = gateway.clone();
+    GatewayView {
+        state: match (gateway.is_open(), state.problems.is_empty()) {
+            _ if state.draining => "draining",
+            (true, true) => "active",
+            (true, false) => "degraded",
+            (false, true) => "idle",
+            (false, false) => "failed",
         }
+        .to_owned(),
+        hostname: hello.hostname,
+        version: hello.version,
+        groups: hello.groups,
+        http_address: state.http_address,
+        https_address: state.https_address,
+        current,
+        problems: if shows_problems { state.problems } else { Vec::new() },
     }
+}
 
-    fn trouble(&self) -> Option<Trouble> {
-        let detail = self.problems.first().filter(|_| self.state != "draining")?.clone();
-        Some(Trouble { kind: "gateway", name: self.hostname.clone(), state: self.state, detail })
-    }
+fn trouble(gateway: &GatewayView) -> Option<Trouble> {
+    let detail = gateway.problems.first().filter(|_| gateway.state != "draining")?.clone();
+    Some(Trouble {
+        kind: "gateway".to_owned(),
+        name: gateway.hostname.clone(),
+        state: gateway.state.clone(),
+        detail,
+    })
 }

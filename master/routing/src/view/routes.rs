@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_api::gateways::{
+    AddressView, BackendView, CertificateView, GatewayView, RouteView, Trouble,
+};
 use meros_gateway_link::{Instance, Port};
 use meros_objects::Key;
 use meros_objects::kinds::acme::AcmeCertificate;
 use meros_objects::kinds::route::{Backend, Route, Rule};
 use meros_usage_link::AppKey;
-use serde::Serialize;
 
-use super::{CertificateView, GatewayView, Trouble, Viewer};
+use super::Viewer;
 use crate::followers::Gateway;
 use crate::routes::Routed;
 use crate::shadows::{Match, Shadows};
@@ -18,38 +20,12 @@ use crate::{Snapshot, instances};
 /// Of one route.
 const PROBLEMS_MAX: usize = 10;
 
-#[derive(Debug, Serialize)]
-pub struct RouteView {
-    pub name: String,
-    pub namespace: String,
-    pub owner: String,
-    /// `active`, `degraded`, `no gateway`, or `failed` if it gets no request for another reason.
-    pub state: &'static str,
-    /// Those at which a gateway takes its requests.
-    pub addresses: Vec<AddressView>,
-    pub backends: Vec<BackendView>,
-    pub problems: Vec<String>,
+pub(super) struct CheckedRoute {
+    pub(super) view: RouteView,
+    /// Those of its addresses.
+    pub(super) certificates: Vec<Key>,
     /// It has only groups that no gateway serves, as with the labels of an app behind marathon-lb.
-    #[serde(skip)]
     is_for_others: bool,
-}
-
-#[derive(Debug, Serialize)]
-pub struct AddressView {
-    pub url: String,
-    /// The state of the domain's certificate, or `none`.
-    pub certificate: &'static str,
-    #[serde(skip)]
-    pub(super) certificate_key: Option<Key>,
-}
-
-#[derive(Debug, Serialize)]
-pub struct BackendView {
-    pub framework: String,
-    pub app: String,
-    pub weight: u32,
-    pub instances: usize,
-    pub ready: usize,
 }
 
 struct Context<'a> {
@@ -69,7 +45,7 @@ impl Snapshot {
         viewer: &Viewer<'_>,
         gateways: &[GatewayView],
         certificates: &BTreeMap<Key, CertificateView>,
-    ) -> Vec<RouteView> {
+    ) -> Vec<CheckedRoute> {
         let all = || self.routes.values().map(AsRef::as_ref);
         let shown = Vec::from_iter(all().filter(|it: &&Routed| {
             viewer.app.is_none_or(|app| it.spec.backends.iter().any(|it| it.app == app))
@@ -91,51 +67,50 @@ impl Snapshot {
 }
 
 impl Context<'_> {
-    fn route(&self, route: &Routed) -> RouteView {
+    fn route(&self, route: &Routed) -> CheckedRoute {
         let Routed { key, spec, refused, .. } = route;
         let has_gateway =
             spec.rules.iter().any(|rule| self.gateways.iter().any(|it| it.0.serves(rule)));
         let has_only_groups = spec.rules.iter().all(|it| !it.groups.is_empty());
-        let mut view = RouteView {
+        let view = RouteView {
             name: key.name.clone(),
             namespace: key.namespace.clone(),
             owner: spec.owner.clone(),
-            state: "",
-            addresses: Vec::new(),
-            backends: Vec::new(),
-            problems: Vec::new(),
-            is_for_others: !has_gateway && has_only_groups && !spec.owner.is_empty(),
+            ..RouteView::default()
         };
+        let is_for_others = !has_gateway && has_only_groups && !spec.owner.is_empty();
+        let mut checked = CheckedRoute { view, certificates: Vec::new(), is_for_others };
         let grants = &self.snapshot.objects;
         for why in refused.iter().filter_map(|it| grants.check_domain_use(it, &key.namespace).err())
         {
-            view.note(why);
+            checked.note(why);
         }
         for rule in spec.rules.iter().filter(|it| route.domains_of(it).next().is_some()) {
-            self.add_rule(route, rule, &mut view);
+            self.add_rule(route, rule, &mut checked);
         }
         let mut is_reachable = false;
         for backend in &spec.backends {
-            is_reachable |= self.add_backend(route, backend, &mut view) && backend.weight > 0;
+            is_reachable |= self.add_backend(route, backend, &mut checked) && backend.weight > 0;
         }
         if spec.backends.iter().all(|it| it.weight == 0) {
-            view.note("all its apps have the weight 0".to_owned());
+            checked.note("all its apps have the weight 0".to_owned());
         }
-        view.state = match view.problems.is_empty() {
+        checked.view.state = match checked.view.problems.is_empty() {
             true => "active",
             false if !has_gateway => "no gateway",
-            false if view.addresses.is_empty() || !is_reachable => "failed",
+            false if checked.view.addresses.is_empty() || !is_reachable => "failed",
             false => "degraded",
-        };
-        view
+        }
+        .to_owned();
+        checked
     }
 
-    fn add_rule(&self, route: &Routed, rule: &Rule, view: &mut RouteView) {
+    fn add_rule(&self, route: &Routed, rule: &Rule, checked: &mut CheckedRoute) {
         let serving = || self.gateways.iter().filter(|it| it.0.serves(rule));
         if self.gateways.is_empty() {
-            view.note("no gateway is connected: start one with `meros gateway`".to_owned());
+            checked.note("no gateway is connected: start one with `meros gateway`".to_owned());
         } else if serving().next().is_none() {
-            view.note(format!("no gateway serves the group {}", rule.groups.join(" or ")));
+            checked.note(format!("no gateway serves the group {}", rule.groups.join(" or ")));
         }
         for (gateway, GatewayView { hostname, problems, .. }) in serving() {
             let hello = &gateway.hello;
@@ -144,7 +119,7 @@ impl Context<'_> {
             for (port, _) in ports.into_iter().filter(|it| it.0 != 0 && it.1.is_none()) {
                 let cause = problems.iter().find(|it| it.contains(&port.to_string()));
                 let cause = cause.map(|it| format!(": {it}")).unwrap_or_default();
-                view.note(format!("port {port} isn't open at the gateway on {hostname}{cause}"));
+                checked.note(format!("port {port} isn't open at the gateway on {hostname}{cause}"));
             }
         }
         let http = serving().find_map(|it| it.0.http_port());
@@ -160,24 +135,31 @@ impl Context<'_> {
                 (None, None) => continue,
             };
             let key = shown.unwrap_or_else(|| Key::of::<AcmeCertificate>("", domain));
-            let certificate = self.certificates.get(&key).map_or("none", |it| it.state);
+            let certificate = self.certificates.get(&key).map_or("none", |it| &it.state);
             if needs_https && certificate == "none" {
-                view.note(format!("{domain} is only served over HTTPS, and has no certificate"));
+                checked.note(format!("{domain} is only served over HTTPS, and has no certificate"));
             }
             for one in Match::all(route, rule) {
-                let (url, certificate_key) = (format!("{origin}{}", one.path), Some(key.clone()));
+                let url = format!("{origin}{}", one.path);
                 match self.shadows.winner_over(domain, one) {
                     Some(other) => {
-                        view.note(format!("the route {} takes all requests for {url}", other.name));
+                        checked
+                            .note(format!("the route {} takes all requests for {url}", other.name));
                     }
-                    None => view.addresses.push(AddressView { url, certificate, certificate_key }),
+                    None => {
+                        checked
+                            .view
+                            .addresses
+                            .push(AddressView { url, certificate: certificate.to_owned() });
+                        checked.certificates.push(key.clone());
+                    }
                 }
             }
         }
     }
 
     /// Returns false if it has instances, and no rule can reach any.
-    fn add_backend(&self, route: &Routed, backend: &Backend, view: &mut RouteView) -> bool {
+    fn add_backend(&self, route: &Routed, backend: &Backend, checked: &mut CheckedRoute) -> bool {
         let (key, app) = (route.app_of(backend), &backend.app);
         let tasks = (self.viewer.tasks_of)(&key);
         let all = Vec::from_iter(tasks.iter().map(|it| instances::message(it, &key)));
@@ -192,14 +174,14 @@ impl Context<'_> {
                 .map(|it| it.address.is_empty())
                 .min()
             {
-                None => view.note(format!("{app} has no {port}")),
-                Some(true) => view
+                None => checked.note(format!("{app} has no {port}")),
+                Some(true) => checked
                     .note(format!("gateways can't reach the {port} of {app}: give it a host port")),
                 Some(false) => {}
             }
         }
         if !all.is_empty() && self.gateways.iter().any(|it| it.0.state.refusing.contains(&key)) {
-            view.note(format!("the instances of {app} refuse connections: check that they listen on the route's port"));
+            checked.note(format!("the instances of {app} refuse connections: check that they listen on the route's port"));
         }
         // An app with a route of its own shows its state itself, and may be suspended.
         if all.is_empty()
@@ -207,13 +189,14 @@ impl Context<'_> {
             && backend.weight > 0
             && !self.on_demand.contains(&key)
         {
-            view.note(format!("{app} has no running instance in the namespace {}", key.namespace));
+            checked
+                .note(format!("{app} has no running instance in the namespace {}", key.namespace));
         }
         let reachable = Vec::from_iter(all.iter().filter(|instance| {
             let mut ports = route.spec.rules.iter().filter_map(|it| port_of(instance, it));
             ports.any(|it| !it.address.is_empty())
         }));
-        view.backends.push(BackendView {
+        checked.view.backends.push(BackendView {
             framework: key.framework,
             app: key.app,
             weight: backend.weight,
@@ -224,17 +207,17 @@ impl Context<'_> {
     }
 }
 
-impl RouteView {
+impl CheckedRoute {
     fn note(&mut self, problem: String) {
-        if self.problems.len() < PROBLEMS_MAX && !self.problems.contains(&problem) {
-            self.problems.push(problem);
+        if self.view.problems.len() < PROBLEMS_MAX && !self.view.problems.contains(&problem) {
+            self.view.problems.push(problem);
         }
     }
 
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        let detail = self.problems.first().filter(|_| !self.is_for_others)?.clone();
-        let name = Key::of::<Route>(&self.namespace, &self.name).title();
-        Some(Trouble { kind: "route", name, state: self.state, detail })
+        let detail = self.view.problems.first().filter(|_| !self.is_for_others)?.clone();
+        let name = Key::of::<Route>(&self.view.namespace, &self.view.name).title();
+        Some(Trouble { kind: "route".to_owned(), name, state: self.view.state.clone(), detail })
     }
 }
 

@@ -136,8 +136,12 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
         }
     }
     for it in super::routes::view(cx).unwrap_or_default().attention {
-        let problem =
-            Problem { kind: it.kind, name: it.name, state: it.state.into(), detail: it.detail };
+        let problem = Problem {
+            kind: it.known_kind().unwrap_or_default(),
+            name: it.name,
+            state: it.state,
+            detail: it.detail,
+        };
         add(Some(problem), "/ui/routes", None);
     }
     all

@@ -1,8 +1,9 @@
 //! The routes, with the gateways, certificates and domains.
 
 use maud::{Markup, Render as _, html};
-use meros_master_routing::view::{BackendView, CertificateView, GatewayView, RouteView, View};
+use meros_api::gateways::{BackendView, CertificateView, GatewayView, RouteView, View};
 use meros_master_term::directory::MARATHON;
+use meros_proto::time::Timestamp;
 use meros_web::{Link, Page, cells, show};
 
 use super::context::Context;
@@ -50,7 +51,7 @@ fn routes(cx: &Context, mut all: Vec<RouteView>) -> Markup {
         cells![
             route.name,
             route.namespace,
-            show::described(show::state(route.state), &route.problems.join("; ")),
+            show::described(show::state(&route.state), &route.problems.join("; ")),
             show::list(urls),
             show::list(route.backends.iter().map(app)),
             show::bar(&text, &[("good", ready as f64)], all as f64)
@@ -60,7 +61,7 @@ fn routes(cx: &Context, mut all: Vec<RouteView>) -> Markup {
 
 fn gateways(cx: &Context, all: Vec<GatewayView>) -> Markup {
     cx.table("Gateways", &["Host", "State", "HTTP", "HTTPS", "Groups", "Version"]).rows(all, |it| {
-        let state = show::described(show::state(it.state), &it.problems.join("; "));
+        let state = show::described(show::state(&it.state), &it.problems.join("; "));
         cells![
             it.hostname,
             state,
@@ -75,8 +76,9 @@ fn gateways(cx: &Context, all: Vec<GatewayView>) -> Markup {
 fn certificates(cx: &Context, all: Vec<CertificateView>) -> Markup {
     let columns = ["Name", "Namespace", "State", "Domains", "Source", "Expires"];
     cx.table("Certificates", &columns).rows(all, |it| {
-        let state = show::described(show::state(it.state), &it.problem.unwrap_or_default());
-        let expires = it.not_after.map(show::time).unwrap_or_default();
+        let state = show::described(show::state(&it.state), &it.problem.unwrap_or_default());
+        let expires =
+            it.expires.as_deref().and_then(Timestamp::parse).map(show::time).unwrap_or_default();
         cells![it.name, it.namespace, state, show::list(&it.domains), it.source, expires]
     })
 }

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use meros_draft::json::{items, text};
+use meros_api::gateways::{RouteView, View};
 use meros_objects::Key;
 use meros_web::attention::Problem;
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::client::api::Api;
@@ -19,7 +18,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// The master's answer to `/gateways`.
 #[derive(Default)]
-pub(crate) struct Routes(pub(crate) Value);
+pub(crate) struct Routes(pub(crate) View);
 
 impl Routes {
     pub(crate) async fn read(master: &Api) -> Result<Self, Failure> {
@@ -36,17 +35,14 @@ impl Routes {
     pub(crate) async fn settled(
         master: &Api,
         app: &str,
-        is_meant: impl Fn(&Value) -> bool,
+        is_meant: impl Fn(&RouteView) -> bool,
     ) -> Result<Self, Failure> {
         let until = Instant::now() + SETTLE_WAIT;
         loop {
             let mut read = Self::read_for(master, app).await?;
-            if let Some(Value::Array(all)) = read.0.get_mut("routes") {
-                all.retain(&is_meant);
-            }
-            let is_final = |it: &Value| it["state"] == "active" || it["state"] == "no gateway";
-            let is_applied = items(&read.0["gateways"])
-                .all(|it| it["current"] == true || it["state"] == "draining");
+            read.0.routes.retain(&is_meant);
+            let is_final = |it: &RouteView| it.state == "active" || it.state == "no gateway";
+            let is_applied = read.0.gateways.iter().all(|it| it.current || it.state == "draining");
             if is_applied && read.all().map(is_final).min() == Some(true) || Instant::now() > until
             {
                 return Ok(read);
@@ -56,19 +52,20 @@ impl Routes {
     }
 
     pub(crate) async fn attention(master: &Api) -> Result<Vec<Problem>, Failure> {
-        let answer: Value = master.get("/gateways?only=attention").await?;
-        let all = items(&answer["attention"]).filter_map(|it| {
-            let kind =
-                ["gateway", "route", "certificate"].into_iter().find(|kind| it["kind"] == *kind)?;
-            let [name, state, detail] =
-                ["name", "state", "detail"].map(|key| text(&it[key]).to_owned());
-            Some(Problem { kind, name, state, detail })
+        let answer: View = master.get("/gateways?only=attention").await?;
+        let all = answer.attention.into_iter().filter_map(|it| {
+            Some(Problem {
+                kind: it.known_kind()?,
+                name: it.name,
+                state: it.state,
+                detail: it.detail,
+            })
         });
         Ok(all.collect())
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Value> {
-        items(&self.0["routes"])
+    pub(crate) fn all(&self) -> impl Iterator<Item = &RouteView> {
+        self.0.routes.iter()
     }
 
     pub(crate) fn urls(&self) -> Vec<&str> {
@@ -78,10 +75,17 @@ impl Routes {
     /// Those of the routes and of their certificates.
     pub(crate) fn problems(&self) -> Vec<String> {
         let of_routes = self.all().flat_map(|route| {
-            items(&route["problems"]).map(move |it| format!("route {}: {}", title(route), text(it)))
+            route
+                .problems
+                .iter()
+                .map(move |it| format!("route {}: {it}", title(&route.namespace, &route.name)))
         });
-        let of_certificates = items(&self.0["certificates"]).filter_map(|it| {
-            Some(format!("certificate {}: {}", title(it), it["problem"].as_str()?))
+        let of_certificates = self.0.certificates.iter().filter_map(|it| {
+            Some(format!(
+                "certificate {}: {}",
+                title(&it.namespace, &it.name),
+                it.problem.as_ref()?
+            ))
         });
         of_routes.chain(of_certificates).collect()
     }
@@ -91,20 +95,20 @@ impl Routes {
     /// # Errors
     /// A route has gateways, but can get no request.
     pub(crate) fn judge(&self, subject: &str) -> Result<Vec<String>, Failure> {
-        if self.all().any(|it| it["state"] == "failed") {
+        if self.all().any(|it| it.state == "failed") {
             let hint = "the change is stored, and `meros route ls` shows when it works";
             return Err(Failure::new(self.problems().join("; ")).hint(hint));
         }
         for problem in self.problems() {
             errln!("warning: {}", escape(&problem));
         }
-        let lines = self.all().flat_map(|it| items(&it["addresses"])).map(|it| {
-            let note = if it["certificate"] == "pending" {
+        let lines = self.all().flat_map(|it| it.addresses.iter()).map(|it| {
+            let note = if it.certificate == "pending" {
                 " (its certificate is being ordered)"
             } else {
                 ""
             };
-            escape(&format!("{subject} is at {}{note}", text(&it["url"]))).into_owned()
+            escape(&format!("{subject} is at {}{note}", it.url.as_str())).into_owned()
         });
         Ok(lines.collect())
     }
@@ -114,12 +118,12 @@ impl Routes {
     }
 }
 
-pub(crate) fn urls_of(route: &Value) -> impl Iterator<Item = &str> {
-    items(&route["addresses"]).map(|it| text(&it["url"]))
+pub(crate) fn urls_of(route: &RouteView) -> impl Iterator<Item = &str> {
+    route.addresses.iter().map(|it| it.url.as_str())
 }
 
 /// Of a route or certificate: `shop/web`, or only the name in `default`.
-pub(crate) fn title(item: &Value) -> String {
-    let [namespace, name] = ["namespace", "name"].map(|key| text(&item[key]).to_owned());
+pub(crate) fn title(namespace: &str, name: &str) -> String {
+    let [namespace, name] = [namespace, name].map(str::to_owned);
     Key { namespace, name, ..Key::default() }.title()
 }

@@ -47,7 +47,7 @@ fn has_routes(definition: &Value) -> bool {
 }
 
 async fn verify_one(master: &str, id: &str) -> Result<Vec<String>, Failure> {
-    match Routes::settled(&Api::master(master), id, |it| it["owner"] != "").await {
+    match Routes::settled(&Api::master(master), id, |it| !it.owner.is_empty()).await {
         Ok(routes) if routes.all().next().is_some() => return routes.judge(id),
         Ok(_) => {
             errln!(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_draft::json::text;
+use meros_api::gateways::View;
 use meros_objects::kinds::acme::{ACCOUNT, AcmeAccount, AcmeCertificate, OrderStatus};
 use meros_objects::kinds::certificate::Certificate;
 use meros_objects::{Object, Spec};
@@ -11,10 +11,10 @@ use meros_runtime::clock::Clock;
 use serde_json::json;
 
 use super::domain;
-use super::items::{List, Remove, Show, print};
+use super::items::{List, Remove, Show, print_certificate};
 use crate::client::addresses::Cluster;
 use crate::cluster::routes::Routes;
-use crate::commands::objects::{Objects, Place, cell};
+use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
 use crate::output::print::with_progress;
 use crate::output::table::Table;
@@ -63,7 +63,10 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     let kind = Certificate::KIND;
     match order {
         Order::List(flags) => list(&flags).await?,
-        Order::Show(show) => print(kind.name, &show.find(kind.name).await?, show.format),
+        Order::Show(show) => {
+            let found = show.read().await?.certificates.into_iter().find(|it| it.name == show.name);
+            print_certificate(found.ok_or_else(|| show.missing(kind.name))?, show.format);
+        }
         Order::Create { name, secret, key_secret, place } => {
             let spec = Certificate { secret: secret.unwrap_or_else(|| name.clone()), key_secret };
             place.objects(kind).create(&name, json!(spec)).await?;
@@ -78,17 +81,21 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
 }
 
 async fn list(flags: &List) -> Result<(), Failure> {
-    let Some(all) = flags.for_table("certificates").await? else { return Ok(()) };
+    let all = flags.read().await?.certificates;
+    if flags.listing.format.is_data() {
+        flags.listing.format.print(&json!(all));
+        return Ok(());
+    }
     let mut table = Table::new(&["NAME", "NAMESPACE", "SOURCE", "STATE", "DOMAINS", "EXPIRES"]);
-    for it in &all {
-        let cells = ["name", "namespace", "source", "state", "domains"].map(|key| cell(&it[key]));
-        table.row(cells.into_iter().chain([format!("{:.10}", text(&it["expires"]))]).collect());
+    for it in all.clone() {
+        let day = format!("{:.10}", it.expires.unwrap_or_default());
+        table.row(vec![it.name, it.namespace, it.source, it.state, it.domains.join(", "), day]);
     }
     table.print_unless(
         flags.quiet,
         "no certificates: see `meros acme set` and `meros certificate create`",
     );
-    for problem in Routes(json!({"certificates": all})).problems() {
+    for problem in Routes(View { certificates: all, ..View::default() }).problems() {
         errln!("warning: {}", escape(&problem));
     }
     Ok(())

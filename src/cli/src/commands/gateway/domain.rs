@@ -9,7 +9,7 @@ use super::items::List;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::cluster::routes::Routes;
-use crate::commands::objects::{Objects, cell};
+use crate::commands::objects::Objects;
 use crate::failure::Failure;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
@@ -43,9 +43,13 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     let grants = |cluster: &Cluster| Objects::new(&cluster.master, Domain::KIND, None);
     match order {
         Order::List(list) => {
-            let Some(all) = list.for_table("domains").await? else { return Ok(()) };
+            let all = list.read().await?.domains;
+            if list.listing.format.is_data() {
+                list.listing.format.print(&json!(all));
+                return Ok(());
+            }
             let mut table = Table::new(&["DOMAIN", "GRANTED TO"]);
-            all.iter().for_each(|it| table.row(vec![cell(&it["name"]), cell(&it["namespace"])]));
+            all.into_iter().for_each(|it| table.row(vec![it.name, it.namespace]));
             table.print_unless(
                 list.quiet,
                 "no domains: an admin grants them with `meros domain grant`",

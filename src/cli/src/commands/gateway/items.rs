@@ -1,11 +1,14 @@
 //! Selects and shows the items of the lists in `/gateways`.
 
-use meros_draft::json::{items, text};
-use serde_json::Value;
+use meros_api::gateways::{
+    AddressView, BackendView, CertificateView, GatewayView, RouteView, View,
+};
+use meros_draft::json::items;
+use serde_json::{Value, json};
 
 use crate::client::api::Api;
 use crate::cluster::routes::{Routes, title};
-use crate::commands::objects::{Place, cell};
+use crate::commands::objects::Place;
 use crate::failure::Failure;
 use crate::output::facts;
 use crate::output::format::Format;
@@ -17,7 +20,7 @@ pub(crate) struct List {
     #[arg(long, short = 'n', value_name = "NAME")]
     namespace: Option<String>,
     #[command(flatten)]
-    listing: Listing,
+    pub(super) listing: Listing,
     #[command(flatten)]
     pub(super) quiet: Quiet,
 }
@@ -43,79 +46,98 @@ pub(crate) struct Remove {
 }
 
 impl List {
-    pub(super) async fn for_table(&self, list: &str) -> Result<Option<Vec<Value>>, Failure> {
-        for_table(&self.listing, list, self.namespace.as_deref()).await
+    /// What belongs to the chosen namespace.
+    pub(super) async fn read(&self) -> Result<View, Failure> {
+        read(&self.listing.cluster.master, self.namespace.as_deref()).await
     }
 }
 
 impl Show {
-    pub(super) async fn find(&self, kind: &str) -> Result<Value, Failure> {
+    pub(super) async fn read(&self) -> Result<View, Failure> {
+        read(&self.place.cluster.master, Some(self.place.namespace())).await
+    }
+
+    pub(super) fn missing(&self, kind: &str) -> Failure {
         let (name, namespace) = (&self.name, self.place.namespace());
-        let all = Routes::read(&Api::master(&self.place.cluster.master)).await?.0;
-        let found = items(&all[format!("{kind}s")])
-            .find(|it| it["name"] == *name && it["namespace"] == namespace);
-        found.cloned().ok_or_else(|| {
-            Failure::new(format!("there is no {kind} {name} in namespace {namespace}"))
-        })
+        Failure::new(format!("there is no {kind} {name} in namespace {namespace}"))
     }
 }
 
-/// The items of a list. `None`: they were printed as data.
-pub(super) async fn for_table(
-    listing: &Listing,
-    list: &str,
-    namespace: Option<&str>,
-) -> Result<Option<Vec<Value>>, Failure> {
-    let all = Routes::read(&Api::master(&listing.cluster.master)).await?.0;
-    let own = items(&all[list]).filter(|it| namespace.is_none_or(|name| it["namespace"] == name));
-    if listing.format.is_data() {
-        listing.format.print(&own.cloned().collect());
-        return Ok(None);
+pub(super) async fn read(master: &str, namespace: Option<&str>) -> Result<View, Failure> {
+    let Routes(mut all) = Routes::read(&Api::master(master)).await?;
+    if let Some(namespace) = namespace {
+        all.routes.retain(|it| it.namespace == namespace);
+        all.domains.retain(|it| it.namespace == namespace);
+        all.certificates.retain(|it| it.namespace == namespace);
     }
-    Ok(Some(own.cloned().collect()))
+    Ok(all)
 }
 
 /// Shows the routes, certificates and gateways of this name. Returns whether there is one.
-pub(crate) async fn explain(master: &Api, name: &str, format: Format) -> bool {
+pub(crate) async fn explain(master: &Api, wanted: &str, format: Format) -> bool {
     let (all, mut is_found) = (Routes::read(master).await.unwrap_or_default().0, false);
-    let is_meant = |it: &&Value| it["name"] == name || it["hostname"] == name || title(it) == name;
-    for kind in ["route", "certificate", "gateway"] {
-        for item in items(&all[format!("{kind}s")]).filter(is_meant) {
-            if std::mem::replace(&mut is_found, true) {
-                outln!();
-            }
-            print(kind, item, format);
+    let is_meant = |namespace: &str, name: &str| name == wanted || title(namespace, name) == wanted;
+    let mut separate = || {
+        if std::mem::replace(&mut is_found, true) {
+            outln!();
         }
+    };
+    for route in all.routes.into_iter().filter(|it| is_meant(&it.namespace, &it.name)) {
+        separate();
+        print_route(route, None, format);
+    }
+    for certificate in all.certificates.into_iter().filter(|it| is_meant(&it.namespace, &it.name)) {
+        separate();
+        print_certificate(certificate, format);
+    }
+    for gateway in all.gateways.into_iter().filter(|it| it.hostname == wanted) {
+        separate();
+        print_gateway(gateway, format);
     }
     is_found
 }
 
-pub(super) fn print(kind: &str, item: &Value, format: Format) {
+pub(super) fn print_route(route: RouteView, spec: Option<Value>, format: Format) {
     if format.is_data() {
-        return format.print(item);
+        let mut shown = json!(route);
+        spec.into_iter().for_each(|spec| shown["spec"] = spec);
+        return format.print(&shown);
     }
-    facts::print([(kind, cell(item.get("name").unwrap_or(&item["hostname"])))]);
-    facts::print(
-        ["namespace", "state", "owner", "source", "domains", "expires"]
-            .map(|key| (key, cell(&item[key]))),
-    );
-    facts::print([("next order", cell(&item["next_order"]))]);
-    for it in items(&item["addresses"]) {
-        facts::print([(
-            "url",
-            format!("{} (certificate: {})", text(&it["url"]), text(&it["certificate"])),
-        )]);
+    let RouteView { name, namespace, owner, state, addresses, backends, problems } = route;
+    facts::print([("route", name), ("namespace", namespace), ("state", state), ("owner", owner)]);
+    for AddressView { url, certificate } in addresses {
+        facts::print([("url", format!("{url} (certificate: {certificate})"))]);
     }
-    for it in items(&item["backends"]) {
-        let [app, weight, ready, all] =
-            ["app", "weight", "ready", "instances"].map(|key| cell(&it[key]));
+    for BackendView { app, weight, ready, instances, .. } in backends {
         facts::print([(
             "app",
-            format!("{app}, weight {weight}, {ready} of {all} instances ready"),
+            format!("{app}, weight {weight}, {ready} of {instances} instances ready"),
         )]);
     }
-    facts::print(items(&item["spec"]["rules"]).map(|it| ("rule", it.to_string())));
-    facts::print(
-        items(&item["problems"]).chain([&item["problem"]]).map(|it| ("problem", cell(it))),
-    );
+    facts::print(items(&spec.unwrap_or_default()["rules"]).map(|it| ("rule", it.to_string())));
+    facts::print(problems.into_iter().map(|it| ("problem", it)));
+}
+
+pub(super) fn print_certificate(certificate: CertificateView, format: Format) {
+    if format.is_data() {
+        return format.print(&json!(certificate));
+    }
+    facts::print([
+        ("certificate", certificate.name),
+        ("namespace", certificate.namespace),
+        ("state", certificate.state),
+        ("source", certificate.source),
+        ("domains", certificate.domains.join(", ")),
+        ("expires", certificate.expires.unwrap_or_default()),
+        ("next order", certificate.next_order.unwrap_or_default()),
+        ("problem", certificate.problem.unwrap_or_default()),
+    ]);
+}
+
+fn print_gateway(gateway: GatewayView, format: Format) {
+    if format.is_data() {
+        return format.print(&json!(gateway));
+    }
+    facts::print([("gateway", gateway.hostname), ("state", gateway.state)]);
+    facts::print(gateway.problems.into_iter().map(|it| ("problem", it)));
 }

@@ -9,7 +9,8 @@ mod items;
 
 pub(crate) use items::explain;
 
-use super::objects::cell;
+use serde_json::json;
+
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::table::Table;
@@ -21,12 +22,25 @@ pub(crate) enum Order {
 }
 
 pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
-    let Some(all) = items::for_table(&listing, "gateways", None).await? else { return Ok(()) };
+    let all = items::read(&listing.cluster.master, None).await?.gateways;
+    if listing.format.is_data() {
+        listing.format.print(&json!(all));
+        return Ok(());
+    }
     let mut table =
         Table::new(&["HOST", "STATE", "HTTP", "HTTPS", "GROUPS", "VERSION", "PROBLEMS"]);
-    let keys =
-        ["hostname", "state", "http_address", "https_address", "groups", "version", "problems"];
-    all.iter().for_each(|it| table.row(keys.map(|key| cell(&it[key])).into()));
+    for it in all {
+        let (groups, problems) = (it.groups.join(", "), it.problems.join(", "));
+        table.row(vec![
+            it.hostname,
+            it.state,
+            it.http_address,
+            it.https_address,
+            groups,
+            it.version,
+            problems,
+        ]);
+    }
     table.print("no gateway is connected: start one with `meros gateway`");
     Ok(())
 }

@@ -1,16 +1,17 @@
 //! `meros route`: the routes of apps, and those that users write to split requests among apps.
 
-use meros_draft::json::{items, text};
+use meros_api::gateways::{BackendView, RouteView, View};
+use meros_draft::json::text;
 use meros_objects::Spec;
 use meros_objects::kinds::route::{Backend, Route, Rule};
 use meros_sdk::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::domain;
-use super::items::{List, Remove, Show, print};
+use super::items::{List, Remove, Show, print_route};
 use crate::client::api::Api;
 use crate::cluster::routes::{Routes, urls_of};
-use crate::commands::objects::{Place, cell, namespace_of};
+use crate::commands::objects::{Place, namespace_of};
 use crate::failure::Failure;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
@@ -87,9 +88,10 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::List(flags) => list(&flags).await,
         Order::Create(flags) => create(*flags).await,
         Order::Show(show) => {
-            let mut route = show.find(Route::KIND.name).await?;
-            route["spec"] = show.place.objects(Route::KIND).get(&show.name).await?.spec;
-            print(Route::KIND.name, &route, show.format);
+            let found = show.read().await?.routes.into_iter().find(|it| it.name == show.name);
+            let route = found.ok_or_else(|| show.missing(Route::KIND.name))?;
+            let spec = show.place.objects(Route::KIND).get(&show.name).await?.spec;
+            print_route(route, Some(spec), show.format);
             Ok(())
         }
         Order::Remove(Remove { names, place }) => {
@@ -106,22 +108,27 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
 }
 
 async fn list(flags: &List) -> Result<(), Failure> {
-    let Some(all) = flags.for_table("routes").await? else { return Ok(()) };
+    let all = flags.read().await?.routes;
+    if flags.listing.format.is_data() {
+        flags.listing.format.print(&json!(all));
+        return Ok(());
+    }
     let mut table = Table::new(&["NAME", "NAMESPACE", "STATE", "READY", "APPS", "URLS"]);
     for route in &all {
-        let backends = || items(&route["backends"]);
-        let sum = |key: &str| backends().filter_map(|it| it[key].as_u64()).sum::<u64>();
+        let backends = || route.backends.iter();
+        let sum = |count: fn(&BackendView) -> usize| backends().map(count).sum::<usize>();
         let apps = backends().map(|it| match backends().count() {
-            1 => cell(&it["app"]),
-            _ => format!("{}={}", text(&it["app"]), it["weight"]),
+            1 => it.app.clone(),
+            _ => format!("{}={}", it.app, it.weight),
         });
-        let [name, namespace, state] = ["name", "namespace", "state"].map(|key| cell(&route[key]));
-        let ready = format!("{}/{}", sum("ready"), sum("instances"));
+        let [name, namespace, state] =
+            [&route.name, &route.namespace, &route.state].map(String::clone);
+        let ready = format!("{}/{}", sum(|it| it.ready), sum(|it| it.instances));
         let urls = Vec::from_iter(urls_of(route)).join(" ");
         table.row(vec![name, namespace, state, ready, Vec::from_iter(apps).join(","), urls]);
     }
     table.print_unless(flags.quiet, "no routes: see `meros app run --domain`");
-    for problem in Routes(json!({"routes": all})).problems() {
+    for problem in Routes(View { routes: all, ..View::default() }).problems() {
         errln!("warning: {}", escape(&problem));
     }
     Ok(())
@@ -154,7 +161,7 @@ async fn create(
     let spec = Route { owner: String::new(), rules, backends };
     routes.put(&name, &json!({"version": old.version, "labels": old.labels, "spec": spec})).await?;
     outln!("route {name} is {}", if old.version == 0 { "created" } else { "changed" });
-    let is_meant = |it: &Value| it["name"] == name && it["namespace"] == place.namespace();
+    let is_meant = |it: &RouteView| it.name == name && it.namespace == place.namespace();
     let seen = Routes::settled(&Api::master(master), &spec.backends[0].app, is_meant).await?;
     seen.judge(&name)?.iter().for_each(|line| outln!("{line}"));
     Ok(())

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use meros_api::networks::{Host, Networks};
-use meros_draft::json::{items, text};
 use meros_web::attention::Problem;
 use serde_json::json;
 
@@ -81,8 +80,8 @@ impl Hosts {
         }
         // No app has this id, so the answer has no routes.
         let Routes(answer) = Routes::of_app(master, "/").await;
-        let active = items(&answer["gateways"]).filter(|gateway| gateway["state"] == "active");
-        let exposed = active.map(|gateway| text(&gateway["hostname"])).filter(|name| {
+        let active = answer.gateways.iter().filter(|gateway| gateway.state == "active");
+        let exposed = active.map(|gateway| gateway.hostname.as_str()).filter(|name| {
             name.parse().is_ok_and(|address: Ipv4Addr| !address.is_loopback())
                 && self.0.hosts.iter().all(|host| host.name() != *name)
         });
