@@ -196,6 +196,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "meros-master-usage",
         &[
             "meros-access",
+            "meros-api",
             "meros-master-core",
             "meros-master-term",
             "meros-master-usage-core",

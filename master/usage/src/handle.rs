@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use meros_access::Guard;
+use meros_api::usage::Problem;
 use meros_master_core::Task;
 use meros_master_term::Term;
 use meros_master_usage_core::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
@@ -15,7 +16,7 @@ use meros_runtime::sync::lock;
 use meros_usage_link::{AppKey, Traffic, task_key};
 use tokio::sync::watch;
 
-use super::quotas::{Problem, Quotas, Samples};
+use super::quotas::{Quotas, Samples};
 use super::rights::Rights;
 use super::stored;
 use super::watch::Watchers;

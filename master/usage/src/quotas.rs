@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_api::usage::{NamespaceUse, Problem, VolumeUse};
 use meros_master_core::Snapshot;
 use meros_master_core::registry::PriorityClass;
 use meros_master_term::objects::{ObjectError, Objects};
@@ -25,7 +26,6 @@ use meros_proto::cluster_version::Gate;
 use meros_proto::task_state::holds_resources;
 use meros_usage_link as link;
 use meros_usage_link::{AgentSamples, NamespaceLimits, NamespaceSample, Policy, VolumeLimits};
-use serde::Serialize;
 use serde_json::json;
 use tracing::warn;
 
@@ -49,34 +49,6 @@ pub(crate) struct Quotas {
     pub(super) namespaces: Vec<NamespaceUse>,
     pub(super) volumes: Vec<VolumeUse>,
     problems: Vec<Problem>,
-}
-
-/// In MiB.
-#[derive(Debug, Serialize)]
-pub(super) struct NamespaceUse {
-    pub(super) name: String,
-    mem: f64,
-    disk: f64,
-}
-
-/// In MiB.
-#[derive(Debug, Serialize)]
-pub(super) struct VolumeUse {
-    pub(super) namespace: String,
-    name: String,
-    disk: f64,
-    limit: Option<f64>,
-}
-
-/// Something that needs attention.
-#[derive(Debug, Clone, Default, Serialize)]
-pub struct Problem {
-    pub name: String,
-    pub state: &'static str,
-    pub detail: String,
-    namespace: String,
-    /// The agent whose other tasks it endangers.
-    agent_id: Option<String>,
 }
 
 /// What a survey needs of the leader's state.
@@ -209,7 +181,7 @@ impl Quotas {
             _ if rights.sees_all_in(&it.namespace) => Some(it.clone()),
             Some(agent) if hidden.insert(agent) => Some(Problem {
                 name: agent.clone(),
-                state: "under pressure",
+                state: "under pressure".to_owned(),
                 detail:
                     "another namespace has nearly exhausted this agent's disk, memory or processes"
                         .into(),
@@ -323,7 +295,7 @@ impl Quotas {
         let (detail, namespace) = (format!("{detail}; {consequence}"), namespace.to_owned());
         self.problems.push(Problem {
             name,
-            state: "over limit",
+            state: "over limit".to_owned(),
             detail,
             namespace,
             agent_id: None,
@@ -342,7 +314,8 @@ impl Quotas {
                 link::Finding { is_evicted: true, .. } => "evicted",
                 link::Finding { is_pressure: true, .. } => "exhausts host",
                 _ => "over limit",
-            },
+            }
+            .to_owned(),
             detail,
             namespace: format!("{:.200}", namespace.unwrap_or(DEFAULT_NAMESPACE)),
             agent_id: finding.is_pressure.then(|| agent.to_owned()),

@@ -1,8 +1,8 @@
 //! `GET /usage/history`, `/usage/tasks` and `/usage/quotas`. Mesos has no equivalent.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meros_api::usage::{DeploymentTime, History, QuotaUse, TaskSample, TaskSamples};
 use meros_master_core::{Answer, Input, Snapshot};
 use meros_master_term::Term;
 use meros_master_term::jsonp::json;
@@ -12,7 +12,6 @@ use meros_master_term::respond::Rejection;
 use meros_master_term::viewer::Viewer;
 use meros_master_usage_core::{Deployment, Metric};
 use meros_proto::task_state::holds_resources;
-use serde::Serialize;
 use warp::reply::Response;
 
 use super::handle::Usage;
@@ -39,35 +38,6 @@ const SERIES: [(&str, Metric); 13] = [
     ("latency_p99_ms", Metric::LatencyP99),
 ];
 
-#[derive(Serialize)]
-struct HistoryView<'a> {
-    start: u64,
-    step_secs: u64,
-    series: BTreeMap<&'static str, Vec<Option<f32>>>,
-    deployments: Vec<DeploymentView<'a>>,
-}
-
-#[derive(Serialize)]
-struct DeploymentView<'a> {
-    time: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    app: Option<&'a str>,
-}
-
-#[derive(Serialize)]
-struct TaskView<'a> {
-    id: &'a str,
-    framework_id: &'a str,
-    /// A command task has its own id here.
-    executor_id: &'a str,
-    agent_id: &'a str,
-    cpus: Option<f32>,
-    cpus_allocated: f32,
-    mem: f32,
-    mem_allocated: f32,
-    disk: f32,
-}
-
 pub async fn answer(term: Arc<Term>, usage: Arc<Usage>, path: &str, request: Request) -> Response {
     let answer = match path {
         _ if !is_read(&request.method) => Err(Rejection::method("GET", &request.method)),
@@ -81,14 +51,14 @@ pub async fn answer(term: Arc<Term>, usage: Arc<Usage>, path: &str, request: Req
 }
 
 fn history(selection: &Selection) -> Vec<u8> {
-    let deployments = selection.deployments.iter().map(|Deployment { time, app }| DeploymentView {
+    let deployments = selection.deployments.iter().map(|Deployment { time, app }| DeploymentTime {
         time: *time,
-        app: app.as_ref().map(|it| &*it.name),
+        app: app.as_ref().map(|it| it.name.to_string()),
     });
-    let view = HistoryView {
+    let view = History {
         start: selection.range.start(selection.now),
         step_secs: selection.range.step_secs(),
-        series: SERIES.map(|(name, metric)| (name, selection.values(metric))).into(),
+        series: SERIES.map(|(name, metric)| (name.to_owned(), selection.values(metric))).into(),
         deployments: deployments.collect(),
     };
     serde_json::to_vec(&view).expect("its keys are strings")
@@ -98,13 +68,13 @@ fn quotas(term: &Term, usage: &Usage, request: &Request) -> Vec<u8> {
     let (quotas, rights) = (usage.last_quotas(), Rights::new(&term.guard, &request.caller));
     let namespaces = quotas.namespaces.iter().filter(|it| rights.sees_all_in(&it.name));
     let volumes = quotas.volumes.iter().filter(|it| rights.sees_all_in(&it.namespace));
-    let view = serde_json::json!({
-        "enforced": term.objects.read(|it| it.table.enforces_quotas()),
-        "namespaces": Vec::from_iter(namespaces),
-        "volumes": Vec::from_iter(volumes),
-        "problems": quotas.problems(&rights),
-    });
-    view.to_string().into_bytes()
+    let view = QuotaUse {
+        enforced: term.objects.read(|it| it.table.enforces_quotas()),
+        namespaces: namespaces.cloned().collect(),
+        volumes: volumes.cloned().collect(),
+        problems: quotas.problems(&rights),
+    };
+    serde_json::to_vec(&view).expect("its keys are strings")
 }
 
 async fn list_tasks(
@@ -132,11 +102,15 @@ fn tasks(usage: &Usage, snapshot: &Snapshot, viewer: &Viewer<'_>) -> Vec<u8> {
         views.extend(visible.filter_map(|task| {
             let ((_, report), key) = (reports.get(&task.agent)?, usage.key_of(task));
             let (sample, executor) = (report.task(key)?, report.executor(key));
-            Some(TaskView {
-                id: task.id.as_str(),
-                framework_id: task.framework.as_str(),
-                executor_id: task.executor.as_ref().map_or(task.id.as_str(), |it| it.as_str()),
-                agent_id: task.agent.as_str(),
+            Some(TaskSample {
+                id: task.id.as_str().into(),
+                framework_id: task.framework.as_str().into(),
+                executor_id: task
+                    .executor
+                    .as_ref()
+                    .map_or(task.id.as_str(), |it| it.as_str())
+                    .into(),
+                agent_id: task.agent.as_str().into(),
                 cpus: sample.cpus,
                 cpus_allocated: (task.resources.cpus().as_f64() + executor.cpus) as f32,
                 mem: sample.mem,
@@ -145,5 +119,5 @@ fn tasks(usage: &Usage, snapshot: &Snapshot, viewer: &Viewer<'_>) -> Vec<u8> {
             })
         }));
     }
-    serde_json::to_vec(&BTreeMap::from([("tasks", views)])).expect("its keys are strings")
+    serde_json::to_vec(&TaskSamples { tasks: views }).expect("its keys are strings")
 }

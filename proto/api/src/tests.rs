@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, gateways, masters, networks, offers, services};
+use crate::{agents, gateways, masters, networks, offers, services, usage};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -107,4 +107,11 @@ fn bodies_of_services_are_as_described() {
 #[test]
 fn bodies_of_gateways_are_as_described() {
     check::<gateways::View>("master", &answer("get", "/gateways"));
+}
+
+#[test]
+fn bodies_of_usage_are_as_described() {
+    check::<usage::History>("master", &answer("get", "/usage/history"));
+    check::<usage::TaskSamples>("master", &answer("get", "/usage/tasks"));
+    check::<usage::QuotaUse>("master", &answer("get", "/usage/quotas"));
 }

@@ -89,8 +89,7 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
         }
     }
     for it in cx.api.usage.problems(&cx.api.guard, &cx.request.caller) {
-        let problem =
-            Problem { kind: "usage", name: it.name, state: it.state.into(), detail: it.detail };
+        let problem = Problem { kind: "usage", name: it.name, state: it.state, detail: it.detail };
         add(Some(problem), "/ui/agents", None);
     }
     for app in &cx.remote.apps {

@@ -1,51 +1,19 @@
 //! What volumes use, and who exceeds a limit or exhausts a host: `/usage/quotas`.
 
+use meros_api::usage::{Problem, QuotaUse, VolumeUse};
 use meros_objects::Key;
 use meros_web::attention;
-use serde::Deserialize;
 
 use crate::client::api::Api;
 use crate::output::numbers::number;
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Quotas {
-    pub(crate) enforced: bool,
-    pub(crate) namespaces: Vec<NamespaceUse>,
-    volumes: Vec<VolumeUse>,
-    problems: Vec<Problem>,
-}
-
-/// In MiB.
-#[derive(Debug, Deserialize)]
-pub(crate) struct NamespaceUse {
-    pub(crate) name: String,
-    pub(crate) mem: f64,
-    pub(crate) disk: f64,
-}
-
-/// In MiB.
-#[derive(Debug, Deserialize)]
-struct VolumeUse {
-    namespace: String,
-    name: String,
-    disk: f64,
-    limit: Option<f64>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Problem {
-    name: String,
-    state: String,
-    detail: String,
-    namespace: String,
-    agent_id: Option<String>,
-}
+#[derive(Debug, Default)]
+pub(crate) struct Quotas(pub(crate) QuotaUse);
 
 impl Quotas {
     /// Empty for masters before 0.4.0.
     pub(crate) async fn read(master: &Api) -> Self {
-        master.get("/usage/quotas").await.unwrap_or_default()
+        master.get("/usage/quotas").await.map(Self).unwrap_or_default()
     }
 
     /// The MiB in a volume, if they are known.
@@ -65,7 +33,7 @@ impl Quotas {
     }
 
     pub(crate) fn attention(self) -> impl Iterator<Item = attention::Problem> {
-        self.problems.into_iter().map(|Problem { name, state, detail, .. }| attention::Problem {
+        self.0.problems.into_iter().map(|Problem { name, state, detail, .. }| attention::Problem {
             kind: "usage",
             name,
             state,
@@ -82,10 +50,10 @@ impl Quotas {
                 || it.agent_id.as_deref().is_some_and(|agent| agents.contains(&agent))
         };
         let sentence = |it: &Problem| format!("{} ({}): {}", it.name, it.state, it.detail);
-        self.problems.iter().filter(concerns).map(sentence).collect()
+        self.0.problems.iter().filter(concerns).map(sentence).collect()
     }
 
     fn volume(&self, key: &Key) -> Option<&VolumeUse> {
-        self.volumes.iter().find(|it| it.namespace == key.namespace && it.name == key.name)
+        self.0.volumes.iter().find(|it| it.namespace == key.namespace && it.name == key.name)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use meros_api::usage::QuotaUse;
 use meros_objects::Spec;
 use meros_objects::kinds::quota_policy::QuotaPolicy;
 use meros_proto::resources::{Resources, Role};
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 use super::objects::Objects;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::cluster::quotas::Quotas;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
@@ -111,7 +111,7 @@ async fn enforce(cluster: &Cluster, setting: Option<bool>) -> Result<(), Failure
             policies.put(QuotaPolicy::NAME, &json!({"spec": QuotaPolicy { enforce }})).await?;
             enforce
         }
-        None => Api::master(&cluster.master).get::<Quotas>("/usage/quotas").await?.enforced,
+        None => Api::master(&cluster.master).get::<QuotaUse>("/usage/quotas").await?.enforced,
     };
     match enforces {
         true => outln!("quotas are enforced: agents end tasks that use more than they may"),

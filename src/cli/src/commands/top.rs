@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use meros_api::usage::{TaskSample, TaskSamples};
 use serde::{Deserialize, Serialize};
 
 use crate::client::api::Api;
@@ -47,24 +48,6 @@ struct Usage {
     disk: f64,
 }
 
-/// `/usage/tasks`.
-#[derive(Default, Deserialize)]
-struct LeaderSamples {
-    tasks: Vec<TaskSample>,
-}
-
-#[derive(Deserialize)]
-struct TaskSample {
-    framework_id: String,
-    executor_id: String,
-    agent_id: String,
-    cpus: Option<f64>,
-    cpus_allocated: f64,
-    mem: f64,
-    mem_allocated: f64,
-    disk: f64,
-}
-
 /// Of `/monitor/statistics`.
 #[derive(Deserialize)]
 struct Sample {
@@ -89,7 +72,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
             .insert((&task.framework_id, task.executor()), task);
     }
     // Masters before 0.3.0 have none.
-    let all: LeaderSamples = master.get("/usage/tasks").await.unwrap_or_default();
+    let all: TaskSamples = master.get("/usage/tasks").await.unwrap_or_default();
     let mut samples = BTreeMap::<_, Vec<&TaskSample>>::new();
     for it in &all.tasks {
         samples.entry((&*it.agent_id, &*it.framework_id, &*it.executor_id)).or_default().push(it);
@@ -141,12 +124,16 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
 }
 
 /// The row of a task's executor. `None` until all its tasks have been sampled twice.
-fn of_samples(agent: &Agent, task: &Task, samples: &[&TaskSample]) -> Option<Usage> {
-    let total = |number: fn(&TaskSample) -> f64| samples.iter().copied().map(number).sum::<f64>();
+fn of_samples(agent: &Agent, task: &Task, samples: &[&TaskSample<'_>]) -> Option<Usage> {
+    // By way of its text, so that 0.1 doesn't become 0.10000000149.
+    let widen = |number: f32| number.to_string().parse::<f64>().unwrap_or_default();
+    let total = |number: fn(&TaskSample) -> f32| {
+        samples.iter().copied().map(number).map(widen).sum::<f64>()
+    };
     Some(Usage {
         id: task.id.clone(),
         host: agent.hostname.clone(),
-        cpus: samples.iter().map(|it| it.cpus).sum::<Option<f64>>()?,
+        cpus: samples.iter().map(|it| it.cpus.map(widen)).sum::<Option<f64>>()?,
         // Resources have three decimals.
         cpus_allocated: (total(|it| it.cpus_allocated) * 1e3).round() / 1e3,
         mem: total(|it| it.mem),

@@ -119,7 +119,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
             let used = used(&cluster).await?.remove(&name).unwrap_or_default();
             let space = space::of(&name, &object["status"]["space"], (&cluster, &batch)).await?;
             object["status"] = json!({"used": used, "space": space});
-            let measured = Quotas::read(&Api::master(&cluster.master)).await.namespaces;
+            let measured = Quotas::read(&Api::master(&cluster.master)).await.0.namespaces;
             if let Some(own) = measured.iter().find(|it| it.name == name) {
                 object["status"]["measured"] =
                     json!({"mem": own.mem.ceil(), "disk": own.disk.ceil()});
