@@ -328,7 +328,7 @@ paths:
       operationId: whoami
       summary: Show the caller's principal, and with a token its groups and grants
       responses:
-        '200': {description: OK, content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+        '200': {description: OK, content: {application/json: {schema: {type: object, properties: {principal: {type: [string, 'null']}, groups: {type: array, items: {type: string}}, grants: {type: array, items: {type: string}}}}}}}
         default: {$ref: '#/components/responses/Error'}
   /auth/can-i:
     get:
@@ -393,11 +393,11 @@ paths:
       operationId: finishSignIn
       summary: Exchange `code`, `verifier` and `redirectUri`, or `deviceCode`, for a token. With `cookie`, for a cookie and its proof
       requestBody:
-        content: {application/json: {schema: {type: object, properties: {provider: {type: string}, code: {type: string}, verifier: {type: string}, redirectUri: {type: string}, deviceCode: {type: string}, cookie: {type: boolean}}}}}
+        content: {application/json: {schema: {type: object, properties: {provider: {type: string}, code: {type: string}, verifier: {type: string}, redirectUri: {type: string}, deviceCode: {type: string}, cookie: {type: boolean}, token: {type: string, description: Only for /session/revoke}}}}}
       responses:
         '200':
           description: OK
-          content: {application/json: {schema: {type: object, properties: {token: {type: string}, principal: {type: string}, expires: {type: string}, proof: {type: string}}}}}
+          content: {application/json: {schema: {type: object, properties: {token: {type: string}, principal: {type: string}, expires: {type: string}, proof: {type: string}, slowDown: {type: boolean, description: Only with status 202}}}}}
         '202':
           description: The user hasn't confirmed the device's code yet
           content: {application/json: {schema: {type: object, properties: {slowDown: {type: boolean}}}}}

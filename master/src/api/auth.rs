@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use meros_access::{RIGHTS, Subject};
+use meros_api::sessions::{Identity, Permission};
 use meros_master_term::jsonp::json;
 use meros_master_term::request::{Request, is_read};
 use meros_master_term::respond::Rejection;
@@ -19,8 +20,15 @@ pub(super) fn answer(api: &Api, route: Route, request: &Request) -> Result<Respo
     }
     let answer = match (route, Subject::of(&request.caller)) {
         (Route::AuthCanI, _) => can_i(api, request)?,
-        (_, Some(subject)) => json!(subject),
-        (_, None) => json!({"principal": request.caller.principal}),
+        (_, Some(Subject { principal, groups, grants })) => json!(Identity {
+            principal: Some(principal),
+            groups: Some(groups),
+            grants: Some(grants)
+        }),
+        (_, None) => {
+            let principal = request.caller.principal.as_deref().map(str::to_owned);
+            json!(Identity { principal, ..Identity::default() })
+        }
     };
     Ok(json(request, answer.to_string().into_bytes()))
 }
@@ -36,7 +44,7 @@ fn can_i(api: &Api, request: &Request) -> Result<Value, Rejection> {
         (Some(key), Action::ViewObject | Action::UpdateObject) => stored(key),
         (Some(name), _) => Object::Path(name),
     };
-    Ok(json!({"allowed": api.guard.permits(&request.caller, action, object)}))
+    Ok(json!(Permission { allowed: api.guard.permits(&request.caller, action, object) }))
 }
 
 /// `KIND/NAME` or `KIND/NAMESPACE/NAME`.

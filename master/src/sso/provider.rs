@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use meros_api::sessions::DeviceCodes;
 use meros_objects::kinds::identity_provider::IdentityProvider;
 use meros_runtime::client::outside;
 use meros_runtime::clock::Clock;
@@ -116,11 +117,11 @@ impl Provider {
         let url = names.iter().find_map(|name| answer[name].as_str());
         let codes = answer["device_code"].as_str().zip(answer["user_code"].as_str());
         let (url, (device_code, user_code)) = url.zip(codes).ok_or_else(|| refusal(&answer))?;
-        Ok(json!({
-            "url": url,
-            "userCode": user_code,
-            "deviceCode": device_code,
-            "intervalSeconds": answer["interval"].as_u64().unwrap_or(5),
+        Ok(json!(DeviceCodes {
+            url: url.to_owned(),
+            user_code: user_code.to_owned(),
+            device_code: device_code.to_owned(),
+            interval_seconds: answer["interval"].as_u64().unwrap_or(5)
         }))
     }
 

@@ -14,6 +14,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use meros_access::audit::Principal;
 use meros_access::{Failures, api_token};
+use meros_api::sessions::{Authorization, Options, Order, SignIn, SignOut};
 use meros_master_secrets::Secrets;
 use meros_objects::kinds::identity_provider::{IdentityProvider, ProviderStatus};
 use meros_objects::{Key, Spec};
@@ -49,20 +50,6 @@ pub(crate) enum Route {
     Revoke,
     /// Ends a browser's session.
     SignOut,
-}
-
-/// The body of a POST. Each route needs some of the fields.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Order {
-    provider: String,
-    redirect_uri: String,
-    code: String,
-    verifier: String,
-    device_code: String,
-    /// Whether a browser asks, which gets a cookie instead of the token.
-    cookie: bool,
-    token: String,
 }
 
 pub(crate) struct SignOn {
@@ -133,7 +120,7 @@ impl SignOn {
         });
         let identity = self.identities.borrow().clone();
         let authority = identity.map(|it| STANDARD.encode(&it.authority().certificate));
-        json_answer(&json!({"providers": providers, "authority": authority}))
+        json_answer(&json!(Options { providers, authority }))
     }
 
     async fn sign_out(&self, request: &Request<()>) -> Response<Bytes> {
@@ -141,7 +128,7 @@ impl SignOn {
         let token = credential.and_then(|it| api_token::in_header(it.to_str().ok()?));
         let answer = match token {
             Some(token) => self.revoke(&token).await.unwrap_or_else(refusal),
-            None => json_answer(&json!({"ended": false})),
+            None => json_answer(&json!(SignOut { ended: false })),
         };
         session::without_cookie(request, answer)
     }
@@ -149,7 +136,7 @@ impl SignOn {
     async fn revoke(&self, token: &str) -> Result<Response<Bytes>, SignInError> {
         self.catch_up().await?;
         let principal = sessions::end(self.secrets.objects(), token).await?;
-        Ok(naming(json_answer(&json!({"ended": principal.is_some()})), principal))
+        Ok(naming(json_answer(&json!(SignOut { ended: principal.is_some() })), principal))
     }
 
     /// Bounds what anonymous callers can make a master send to providers.
@@ -202,7 +189,7 @@ impl SignOn {
             Route::Authorize if !redirect_uri.is_empty() => {
                 let (state, verifier) = (random(), random());
                 let url = provider.authorization_url(redirect_uri, &state, &verifier).await?;
-                return Ok(json_answer(&json!({"url": url, "state": state, "verifier": verifier})));
+                return Ok(json_answer(&json!(Authorization { url, state, verifier })));
             }
             Route::Token if [code, verifier, redirect_uri].iter().all(|it| !it.is_empty()) => {
                 Grant::Code { code, verifier, redirect_uri }
@@ -221,10 +208,11 @@ impl SignOn {
         let new = sessions::begin(self.secrets.objects(), &source, &user).await?;
         let answer = match order.cookie {
             true => session::begin(request, format!("Bearer {}", new.token).as_bytes()),
-            false => json_answer(&json!({
-                "token": new.token,
-                "principal": new.status.principal,
-                "expires": new.status.expires,
+            false => json_answer(&json!(SignIn {
+                token: Some(new.token),
+                principal: Some(new.status.principal),
+                expires: Some(new.status.expires),
+                ..SignIn::default()
             })),
         };
         Ok(naming(answer, Some(user.principal)))
@@ -273,7 +261,8 @@ fn random() -> String {
 }
 
 fn pending(slow_down: bool) -> Response<Bytes> {
-    response(StatusCode::ACCEPTED, "application/json", json!({"slowDown": slow_down}).to_string())
+    let body = SignIn { slow_down: Some(slow_down), ..SignIn::default() };
+    response(StatusCode::ACCEPTED, "application/json", json!(body).to_string())
 }
 
 fn json_answer(body: &Value) -> Response<Bytes> {

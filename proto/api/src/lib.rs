@@ -13,6 +13,7 @@ pub mod masters;
 pub mod networks;
 pub mod offers;
 pub mod services;
+pub mod sessions;
 pub mod usage;
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, gateways, masters, networks, offers, services, usage};
+use crate::{agents, gateways, masters, networks, offers, services, sessions, usage};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -114,4 +114,16 @@ fn bodies_of_usage_are_as_described() {
     check::<usage::History>("master", &answer("get", "/usage/history"));
     check::<usage::TaskSamples>("master", &answer("get", "/usage/tasks"));
     check::<usage::QuotaUse>("master", &answer("get", "/usage/quotas"));
+}
+
+#[test]
+fn bodies_of_sessions_are_as_described() {
+    check::<sessions::Identity>("master", &answer("get", "/auth/whoami"));
+    check::<sessions::Permission>("master", &answer("get", "/auth/can-i"));
+    check::<sessions::Options>("master", &answer("get", "/session/options"));
+    check::<sessions::Order>("master", &request("post", "/session/token"));
+    check::<sessions::Authorization>("master", &answer("post", "/session/authorize"));
+    check::<sessions::DeviceCodes>("master", &answer("post", "/session/device"));
+    check::<sessions::SignIn>("master", &answer("post", "/session/token"));
+    check::<sessions::SignOut>("master", &answer("post", "/session/revoke"));
 }

@@ -1,10 +1,11 @@
 //! `meros auth`: the caller's own rights, and those of groups of users.
 
 use clap::Subcommand;
+use meros_api::sessions::{Identity, Permission};
 use meros_objects::Spec;
 use meros_objects::kinds::identity_provider::IdentityProvider;
 use meros_objects::kinds::user_group::UserGroup;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::identity_provider;
 use super::objects::Objects;
@@ -99,7 +100,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::CanI { right, object, cluster } => {
             let object = encoded(&object.unwrap_or_default());
             let path = format!("/auth/can-i?right={}&object={object}", encoded(&right));
-            if Api::master(&cluster.master).get::<Value>(&path).await?["allowed"] == true {
+            if Api::master(&cluster.master).get::<Permission>(&path).await?.allowed {
                 outln!("yes");
                 return Ok(());
             }
@@ -121,20 +122,20 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
 }
 
 async fn whoami(master: &Api, format: Format) -> Result<(), Failure> {
-    let me: Value = master.get("/auth/whoami").await?;
+    let me: Identity = master.get("/auth/whoami").await?;
     if format.is_data() {
-        format.print(&me);
+        format.print(&json!(me));
         return Ok(());
     }
-    let list = |key: &str| {
-        let names = Vec::from_iter(me[key].as_array()?.iter().filter_map(Value::as_str));
+    let list = |names: Option<Vec<String>>| {
+        let names = names?;
         Some(if names.is_empty() { "none".to_owned() } else { names.join(", ") })
     };
-    outln!("principal  {}", escape(me["principal"].as_str().unwrap_or("none")));
-    outln!("groups     {}", escape(&list("groups").unwrap_or_else(|| "none".into())));
+    outln!("principal  {}", escape(me.principal.as_deref().unwrap_or("none")));
+    outln!("groups     {}", escape(&list(me.groups).unwrap_or_else(|| "none".into())));
     outln!(
         "policies   {}",
-        escape(&list("grants").unwrap_or_else(|| "none; the ACLs decide".into()))
+        escape(&list(me.grants).unwrap_or_else(|| "none; the ACLs decide".into()))
     );
     Ok(())
 }

@@ -7,7 +7,7 @@ use meros_objects::Spec;
 use meros_objects::kinds::identity_provider::IdentityProvider;
 use meros_proto::spans;
 use meros_runtime::text_file;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::login;
 use super::objects::Objects;
@@ -76,7 +76,7 @@ pub(super) async fn set(flags: Flags) -> Result<(), Failure> {
     spec.validate().map_err(Failure::new)?;
     Objects::new(master, IdentityProvider::KIND, None).send(name, &json!({"spec": spec})).await?;
     let api = Api::master(master);
-    let options: Value = api.get(login::OPTIONS).await?;
+    let options = api.get(login::OPTIONS).await?;
     let address = api.address().trim_start_matches("https://").to_owned();
     outln!(
         "{name} is set. Register these redirect URIs there, the first for each address of the UI:\n"

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use meros_api::sessions::Options;
 use meros_runtime::client::get::{Informational, get};
 use meros_runtime::tls::public::Trust;
 use meros_runtime::tls::token::Digest;
-use serde_json::Value;
 
 use super::OPTIONS;
 use super::masters::ANSWER_BYTES_MAX;
@@ -26,8 +26,8 @@ pub(super) fn is_unknown(failure: &Failure) -> bool {
 }
 
 impl Authority {
-    pub(crate) fn in_options(options: &Value) -> Result<Self, Failure> {
-        let der = options["authority"].as_str().and_then(|it| STANDARD.decode(it).ok());
+    pub(crate) fn in_options(options: &Options) -> Result<Self, Failure> {
+        let der = options.authority.as_ref().and_then(|it| STANDARD.decode(it).ok());
         der.map(Self).ok_or_else(|| Failure::new("the server names no authority"))
     }
 

@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use meros_api::sessions::{Authorization, DeviceCodes, Order, SignIn};
 use meros_runtime::http::Query;
-use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -31,7 +31,8 @@ pub(super) async fn sign_in(
 ) -> Result<String, Failure> {
     let flow = async {
         if is_device || browser().is_none() {
-            match masters.post("/session/device", json!({"provider": provider})).await {
+            let order = Order { provider: provider.to_owned(), ..Order::default() };
+            match masters.post("/session/device", &order).await {
                 Ok(codes) => return by_device(masters, provider, &codes).await,
                 Err(failure) if is_device => return Err(failure),
                 Err(failure) => errln!("warning: {}", escape(failure.what())),
@@ -40,33 +41,41 @@ pub(super) async fn sign_in(
         by_browser(masters, provider, port).await
     };
     let late = |_| Failure::new("the sign-in wasn't completed in time");
-    Ok(text(&timeout(SIGN_IN_TIMEOUT, flow).await.map_err(late)??, "token").to_owned())
+    Ok(timeout(SIGN_IN_TIMEOUT, flow).await.map_err(late)??.token.unwrap_or_default())
 }
 
-async fn by_device(masters: &Masters, provider: &str, codes: &Value) -> Result<Value, Failure> {
-    let [url, code] = ["url", "userCode"].map(|name| escape(text(codes, name)));
+async fn by_device(
+    masters: &Masters,
+    provider: &str,
+    codes: &DeviceCodes,
+) -> Result<SignIn, Failure> {
+    let [url, code] = [escape(&codes.url), escape(&codes.user_code)];
     errln!("Open this in any browser, and confirm the code {code}:\n\n    {url}\n");
-    let mut seconds = codes["intervalSeconds"].as_u64().unwrap_or(5).clamp(1, 60);
+    let mut seconds = codes.interval_seconds.clamp(1, 60);
     loop {
         sleep(Duration::from_secs(seconds)).await;
-        let order = json!({"provider": provider, "deviceCode": codes["deviceCode"]});
-        let answer = masters.post("/session/token", order).await?;
-        match answer["slowDown"].as_bool() {
+        let order = Order {
+            provider: provider.to_owned(),
+            device_code: codes.device_code.clone(),
+            ..Order::default()
+        };
+        let answer: SignIn = masters.post("/session/token", &order).await?;
+        match answer.slow_down {
             Some(slow_down) => seconds += if slow_down { 5 } else { 0 },
             None => return Ok(answer),
         }
     }
 }
 
-async fn by_browser(masters: &Masters, provider: &str, port: u16) -> Result<Value, Failure> {
+async fn by_browser(masters: &Masters, provider: &str, port: u16) -> Result<SignIn, Failure> {
     let failed = |error| {
         Failure::new(format!("127.0.0.1:{port}: {error}")).hint("use --device, or another --port")
     };
     let listener = TcpListener::bind(("127.0.0.1", port)).await.map_err(failed)?;
     let uri = redirect_uri(listener.local_addr().map_err(failed)?.port(), provider);
-    let mut order = json!({"provider": provider, "redirectUri": uri});
-    let begun = masters.post("/session/authorize", order.clone()).await?;
-    let url = text(&begun, "url");
+    let mut order = Order { provider: provider.to_owned(), redirect_uri: uri, ..Order::default() };
+    let begun: Authorization = masters.post("/session/authorize", &order).await?;
+    let url = &begun.url;
     errln!("Sign in with a browser on this host:\n\n    {}\n", escape(url));
     if let Some(program) =
         browser().filter(|_| url.starts_with("https://") || url.starts_with("http://"))
@@ -81,15 +90,15 @@ async fn by_browser(masters: &Masters, provider: &str, port: u16) -> Result<Valu
     let (mut stream, query) = loop {
         tokio::select! {
             accepted = listener.accept() => {
-                reading.push(returned(accepted.map_err(failed)?.0, provider, text(&begun, "state")));
+                reading.push(returned(accepted.map_err(failed)?.0, provider, &begun.state));
             }
             Some(read) = reading.next() => if let Some(found) = read { break found },
         }
     };
     let outcome = match query.filled("code") {
         Some(code) => {
-            (order["code"], order["verifier"]) = (code.into(), begun["verifier"].clone());
-            masters.post("/session/token", order).await
+            (order.code, order.verifier) = (code.into(), begun.verifier.clone());
+            masters.post("/session/token", &order).await
         }
         None => {
             let why = query.filled("error_description").or(query.get("error")).unwrap_or_default();
@@ -127,8 +136,4 @@ fn browser() -> Option<String> {
     let variable = |name| env::var(name).ok().filter(|it| !it.is_empty());
     let desktop = variable("DISPLAY").or_else(|| variable("WAYLAND_DISPLAY"));
     variable("BROWSER").or(desktop.map(|_| "xdg-open".to_owned()))
-}
-
-fn text<'a>(answer: &'a Value, name: &str) -> &'a str {
-    answer[name].as_str().unwrap_or_default()
 }

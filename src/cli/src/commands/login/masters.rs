@@ -1,8 +1,10 @@
 //! Requests that have no credential but the one that is given.
 
+use meros_api::sessions::Order;
 use meros_runtime::host_name::MASTER_PORT;
 use meros_sdk::http::{Method, StatusCode};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use crate::client::servers::{Request, SendError, Servers};
 use crate::failure::Failure;
@@ -16,18 +18,27 @@ impl Masters {
         Self(Servers::new(addresses, MASTER_PORT, "/health", true))
     }
 
-    pub(super) async fn get(&self, path: &str, token: Option<&str>) -> Result<Value, Failure> {
+    pub(super) async fn get<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        token: Option<&str>,
+    ) -> Result<T, Failure> {
         let bearer = token.map(|it| format!("Bearer {it}"));
         let headers = &Vec::from_iter(bearer.as_deref().map(|it| ("Authorization", it)));
         self.send(&Request { method: Method::GET, path, headers, body: String::new() }).await
     }
 
-    pub(super) async fn post(&self, path: &str, body: Value) -> Result<Value, Failure> {
+    pub(super) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        order: &Order,
+    ) -> Result<T, Failure> {
         let headers = &[("Content-Type", "application/json")];
-        self.send(&Request { method: Method::POST, path, headers, body: body.to_string() }).await
+        self.send(&Request { method: Method::POST, path, headers, body: json!(order).to_string() })
+            .await
     }
 
-    async fn send(&self, request: &Request<'_>) -> Result<Value, Failure> {
+    async fn send<T: DeserializeOwned>(&self, request: &Request<'_>) -> Result<T, Failure> {
         let error = match self.0.send(request).await {
             Ok(answer) => match answer.whole(ANSWER_BYTES_MAX).await {
                 Ok(answer) => return answer.json().map_err(|it| Failure::new(it.to_string())),

@@ -10,18 +10,19 @@ use std::env;
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
+use meros_api::sessions::{Identity, Options, Order, SignOut};
 use meros_objects::Grant;
 use meros_runtime::host_name;
 use meros_sdk::http::trust_authorities;
 use rustix::termios::{self, LocalModes, OptionalActions};
-use serde_json::{Value, json};
 
 use super::context::{self, Context};
 use crate::failure::Failure;
 use crate::output::terminal::escape;
+use masters::Masters;
+
 pub(super) use authority::Authority;
 pub(super) use flows::redirect_uri;
-use masters::Masters;
 
 pub(super) const OPTIONS: &str = "/session/options";
 /// Providers compare redirect URIs exactly, so it is fixed.
@@ -62,7 +63,7 @@ pub async fn log_in(flags: Flags, named: Option<String>) -> Result<(), Failure> 
             Some(Authority::fetch(&context.master).await?.matching(fingerprint)?);
     }
     let masters = connect(&context)?;
-    let options = match masters.get(OPTIONS, None).await {
+    let options: Options = match masters.get(OPTIONS, None).await {
         Err(failure) if context.certificates.is_none() && authority::is_unknown(&failure) => {
             context.certificates = Some(Authority::fetch(&context.master).await?.confirmed()?);
             connect(&context)?;
@@ -79,16 +80,17 @@ pub async fn log_in(flags: Flags, named: Option<String>) -> Result<(), Failure> 
             (flows::sign_in(&masters, &provider, flags.device, flags.port).await?, Some(provider))
         }
     };
-    let me = masters.get("/auth/whoami", Some(&token)).await?;
+    let me: Identity = masters.get("/auth/whoami", Some(&token)).await?;
     let former = context.token.replace(token.clone()).filter(|it| *it != token);
     context.session_namespace = only_namespace(&me).filter(|_| provider.is_some());
     (context.provider, context.credential_file) = (provider, None);
     context::store(&name, context, true)?;
     if let Some(token) = former {
         // It expires anyway.
-        let _ = masters.post("/session/revoke", json!({"token": token})).await;
+        let _ =
+            masters.post::<SignOut>("/session/revoke", &Order { token, ..Order::default() }).await;
     }
-    let principal = escape(me["principal"].as_str().unwrap_or_default());
+    let principal = escape(me.principal.as_deref().unwrap_or_default());
     outln!("signed in as {principal}; commands now use the context {}", escape(&name));
     for variable in ["MEROS_TOKEN", "MEROS_MASTER"].iter().filter(|it| env::var_os(it).is_some()) {
         errln!("warning: {variable} is set, and takes precedence");
@@ -102,9 +104,11 @@ pub async fn log_out(named: Option<String>) -> Result<(), Failure> {
     let (name, mut context) = found
         .filter(|it| it.1.token.is_some())
         .ok_or_else(|| Failure::new("you aren't signed in"))?;
-    let token = context.token.take();
+    let token = context.token.take().unwrap_or_default();
     if context.provider.is_some() {
-        connect(&context)?.post("/session/revoke", json!({"token": token})).await?;
+        connect(&context)?
+            .post::<SignOut>("/session/revoke", &Order { token, ..Order::default() })
+            .await?;
     } else {
         errln!("warning: an API token stays valid until `meros token remove`");
     }
@@ -155,9 +159,9 @@ fn pasted() -> Result<String, Failure> {
         .ok_or_else(|| Failure::new("that is no token of `meros token create`"))
 }
 
-fn only_namespace(me: &Value) -> Option<String> {
-    let grants = me["grants"].as_array()?.iter();
-    let mut namespaces = grants.map(|it| Grant::parse(it.as_str()?).ok()?.namespace);
+fn only_namespace(me: &Identity) -> Option<String> {
+    let grants = me.grants.as_ref()?.iter();
+    let mut namespaces = grants.map(|it| Grant::parse(it).ok()?.namespace);
     let first = namespaces.next()??;
     namespaces.all(|it| it == Some(first)).then(|| first.to_owned())
 }
@@ -176,12 +180,11 @@ fn connect(context: &Context) -> Result<Masters, Failure> {
 }
 
 fn choose_provider(
-    options: &Value,
+    options: &Options,
     wanted: Option<&str>,
     last: Option<&str>,
 ) -> Result<String, Failure> {
-    let all = options["providers"].as_array().into_iter().flatten();
-    let all = Vec::from_iter(all.filter_map(Value::as_str));
+    let all = Vec::from_iter(options.providers.iter().map(String::as_str));
     match (wanted.or(last.filter(|it| all.contains(it))), &all[..]) {
         (_, []) => Err(Failure::new("this cluster has no identity provider")
             .hint("give an API token with --token-file FILE, or paste one after --token-file -")),
