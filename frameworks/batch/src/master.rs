@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use meros_api::offers::Obstacle;
 use meros_batch_core::Input;
 use meros_runtime::inbox::Inbox;
 use meros_service::OperatorClient;
-use serde_json::Value;
 use tokio::sync::{Mutex, Notify};
 use tracing::warn;
 
@@ -58,13 +58,12 @@ impl MasterClient {
 
     async fn explain(&self) -> Option<Vec<String>> {
         let why = self.master.why().await?;
-        let role = why["roles"].as_array()?.iter().find(|role| role["wants"] == "OFFERS")?;
-        let line = |obstacle: &Value| {
-            let (agents, message) = (obstacle["agents"].as_u64()?, obstacle["message"].as_str()?);
-            let subject = if agents == 1 { "agent is" } else { "agents are" };
-            (!NOT_SHOWN.contains(&obstacle["reason"].as_str()?))
+        let role = why.roles.iter().find(|role| role.wants == "OFFERS")?;
+        let line = |Obstacle { agents, reason, message, .. }: &Obstacle| {
+            let subject = if *agents == 1 { "agent is" } else { "agents are" };
+            (!NOT_SHOWN.contains(&reason.as_str()))
                 .then(|| format!("{agents} {subject} not offered: {message}"))
         };
-        Some(role["obstacles"].as_array()?.iter().filter_map(line).collect())
+        Some(role.obstacles.iter().filter_map(line).collect())
     }
 }

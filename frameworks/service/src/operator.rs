@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use meros_api::gateways::View;
+use meros_api::offers::Explanation;
 use meros_placement::Agent;
 use meros_proto::ids::AgentId;
 use meros_proto::v1::master;
@@ -25,7 +26,7 @@ impl OperatorClient {
     }
 
     /// The master's `/why` for this framework. Mesos has none.
-    pub async fn why(&self) -> Option<serde_json::Value> {
+    pub async fn why(&self) -> Option<Explanation> {
         let path = format!("/why?framework_id={}", self.calls.link()?.framework_id);
         serde_json::from_slice(&self.request(Method::GET, &path, "").await.ok()?.body).ok()
     }

@@ -9,6 +9,7 @@
 
 pub mod agents;
 pub mod gateways;
+pub mod jobs;
 pub mod masters;
 pub mod networks;
 pub mod offers;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, gateways, masters, networks, offers, services, sessions, usage};
+use crate::{agents, gateways, jobs, masters, networks, offers, services, sessions, usage};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -126,4 +126,11 @@ fn bodies_of_sessions_are_as_described() {
     check::<sessions::DeviceCodes>("master", &answer("post", "/session/device"));
     check::<sessions::SignIn>("master", &answer("post", "/session/token"));
     check::<sessions::SignOut>("master", &answer("post", "/session/revoke"));
+}
+
+#[test]
+fn bodies_of_jobs_are_as_described() {
+    check::<jobs::JobStatus>("batch", "/components/schemas/Job/properties/status");
+    check::<jobs::Runs>("batch", &answer("get", "/v1/batch/jobs/{job}/runs"));
+    check::<jobs::Run>("batch", &answer("get", "/v1/batch/runs/{run}"));
 }

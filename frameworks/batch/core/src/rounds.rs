@@ -26,6 +26,10 @@ const ORIGIN_BYTES: u64 = 24;
 pub struct Round(BTreeMap<String, RunId>);
 
 impl Round {
+    pub fn origins(&self) -> &BTreeMap<String, RunId> {
+        &self.0
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

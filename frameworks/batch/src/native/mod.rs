@@ -5,6 +5,7 @@ pub(crate) mod views;
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_api::jobs::Runs;
 use meros_batch_core::run::{Parameters, RunId};
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::JobSpec;
@@ -91,7 +92,7 @@ async fn route_run(cx: Context<'_>, method: &str, id: RunId, path: &[&str]) -> O
             if view.lacks_offers {
                 view.waiting.extend(cx.api.master.obstacles().await);
             }
-            Ok(render(move || Ok(Reply::ok(&view.to_json()))).await?)
+            Ok(render(move || Ok(Reply::ok(&view.render()))).await?)
         }
         ("POST", ["stop"]) => {
             cx.with_job(Native, UpdateRunSpec, job, move |batch, _| {
@@ -235,7 +236,7 @@ async fn history(cx: Context<'_>, id: &str) -> Outcome {
             runs.map(|run| Ok(RunView::of(batch, batch.run(*run)?, false))).collect()
         })
         .await?;
-    Ok(Reply::ok(&json!({"runs": runs.iter().map(RunView::to_json).collect::<Value>()})))
+    Ok(Reply::ok(&Runs { runs: runs.iter().map(RunView::render).collect() }))
 }
 
 fn limit(cx: Context<'_>) -> Outcome<usize> {

@@ -1,8 +1,9 @@
 //! Jobs and runs in the native API. A view is copied on the core's thread and rendered elsewhere.
 
+use meros_api::jobs;
 use meros_batch_core::calendar::iso_text;
-use meros_batch_core::run::{Attempt, Run, RunId, RunInfo, RunResult, RunState, Trigger};
-use meros_batch_core::{Batch, Job, Millis, Round};
+use meros_batch_core::run::{Attempt, Run, RunInfo, RunResult, RunState};
+use meros_batch_core::{Batch, Job, Millis};
 use meros_proto::ids::FrameworkId;
 use meros_proto::v1::task_status::Reason;
 use serde::Serialize;
@@ -23,17 +24,18 @@ impl JobView {
 
     pub(super) fn to_json(&self) -> Value {
         let Job { spec, state, active, .. } = &self.job;
-        let incident = |(at, why): &(Millis, String)| json!({"at": iso_text(*at), "why": why});
+        let incident =
+            |(at, why): &(Millis, String)| jobs::Incident { at: iso_text(*at), why: why.clone() };
         let mut job = json!(spec);
-        job["status"] = json!({
-            "activeRuns": active,
-            "lastRun": self.last_run.as_ref().map(run),
-            "nextRunAt": self.job.next_run().map(iso_text),
-            "waitsForJobs": state.arrivals.awaited(&spec.after),
-            "lastSkipped": state.last_skipped.as_ref().map(incident),
-            "lastUndelivered": state.last_undelivered.as_ref().map(incident),
-            "successes": state.successes,
-            "failures": state.failures,
+        job["status"] = json!(jobs::JobStatus {
+            active_runs: active.iter().copied().collect(),
+            last_run: self.last_run.as_ref().map(run),
+            next_run_at: self.job.next_run().map(iso_text),
+            waits_for_jobs: state.arrivals.awaited(&spec.after).into_iter().cloned().collect(),
+            last_skipped: state.last_skipped.as_ref().map(incident),
+            last_undelivered: state.last_undelivered.as_ref().map(incident),
+            successes: state.successes,
+            failures: state.failures
         });
         tidy(job)
     }
@@ -61,52 +63,29 @@ impl RunView {
         }
     }
 
-    pub(super) fn to_json(&self) -> Value {
-        let mut view = json!(run(&self.info));
-        view["running"] = json!(self.running);
-        view["waiting"] = json!(self.waiting);
-        if let Some((framework, id)) = &self.demand {
-            view["demand"] = json!({"frameworkId": framework.as_str(), "id": id});
-        }
-        if let Some(attempts) = &self.attempts {
-            view["attempts"] = attempts.iter().map(|it| attempt(&self.info, it)).collect();
-        }
-        view
+    pub(super) fn render(&self) -> jobs::Run {
+        let demand = self
+            .demand
+            .clone()
+            .map(|(framework, id)| jobs::Demand { framework_id: framework.to_string(), id });
+        let attempts = self
+            .attempts
+            .as_ref()
+            .map(|all| all.iter().map(|it| attempt(&self.info, it)).collect());
+        let (running, waiting) = (Some(self.running), Some(self.waiting.clone()));
+        jobs::Run { running, waiting, demand, attempts, ..run(&self.info) }
     }
 }
 
-/// A run without its attempts. A type of its own, because every start is answered with it.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct RunSummary<'a> {
-    id: RunId,
-    job: &'a str,
-    state: &'static str,
-    message: &'a str,
-    trigger: Trigger,
-    #[serde(skip_serializing_if = "Round::is_empty")]
-    round: &'a Round,
-    args: &'a [String],
-    scheduled_at: String,
-    created_at: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    started_at: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ended_at: Option<String>,
-    completions: u32,
-    succeeded: u32,
-    failed: u32,
-}
-
-pub(crate) fn run(run: &RunInfo) -> RunSummary<'_> {
-    RunSummary {
+pub(crate) fn run(run: &RunInfo) -> jobs::Run {
+    jobs::Run {
         id: run.id,
-        job: &run.spec.id,
-        state: state(run),
-        message: &run.message,
-        trigger: run.trigger,
-        round: &run.round,
-        args: &run.parameters.args,
+        job: run.spec.id.clone(),
+        state: state(run).to_owned(),
+        message: run.message.clone(),
+        trigger: name_of(run.trigger),
+        round: run.round.origins().clone(),
+        args: run.parameters.args.clone(),
         scheduled_at: iso_text(run.scheduled_at),
         created_at: iso_text(run.created_at),
         started_at: run.started_at.map(iso_text),
@@ -114,6 +93,7 @@ pub(crate) fn run(run: &RunInfo) -> RunSummary<'_> {
         completions: run.completions(),
         succeeded: run.succeeded,
         failed: run.failed,
+        ..jobs::Run::default()
     }
 }
 
@@ -128,25 +108,32 @@ pub(crate) fn state(run: &RunInfo) -> &'static str {
     }
 }
 
-fn attempt(run: &RunInfo, attempt: &Attempt) -> Value {
+fn attempt(run: &RunInfo, attempt: &Attempt) -> jobs::Attempt {
     let place = attempt.place.as_ref();
     let out_of_memory =
         attempt.reason.as_deref() == Some(Reason::ContainerLimitationMemory.as_str_name());
-    tidy(json!({
-        "index": attempt.index,
-        "attempt": attempt.number,
-        "state": attempt.state,
-        "taskId": place.map(|_| run.task_id(attempt).to_string()),
-        "frameworkId": place.map(|place| &place.framework),
-        "agentId": place.map(|place| &place.agent).or(attempt.pinned_to.as_ref()),
-        "host": place.map(|place| &place.host),
-        "launchedAt": attempt.launched_at.map(iso_text),
-        "startedAt": attempt.started_at.map(iso_text),
-        "endedAt": attempt.ended_at.map(iso_text),
-        "exitCode": attempt.exit_code(),
-        "signal": attempt.signal(),
-        "outOfMemory": out_of_memory,
-        "reason": attempt.reason,
-        "message": attempt.message,
-    }))
+    jobs::Attempt {
+        index: attempt.index,
+        attempt: attempt.number,
+        state: name_of(attempt.state),
+        task_id: place.map(|_| run.task_id(attempt).to_string()),
+        framework_id: place.map(|place| place.framework.to_string()),
+        agent_id: place
+            .map(|place| &place.agent)
+            .or(attempt.pinned_to.as_ref())
+            .map(ToString::to_string),
+        host: place.map(|place| place.host.clone()),
+        launched_at: attempt.launched_at.map(iso_text),
+        started_at: attempt.started_at.map(iso_text),
+        ended_at: attempt.ended_at.map(iso_text),
+        exit_code: attempt.exit_code(),
+        signal: attempt.signal().map(str::to_owned),
+        out_of_memory,
+        reason: attempt.reason.clone(),
+        message: attempt.message.clone(),
+    }
+}
+
+fn name_of(variant: impl Serialize) -> String {
+    json!(variant).as_str().unwrap_or_default().to_owned()
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_api::jobs::{JobStatus, Run};
 use meros_draft::json::{items, text};
 use meros_draft::ports::{ingress_ports, local_ports};
 use meros_services::labels::PRIVATE;
@@ -104,18 +105,17 @@ pub(super) async fn ps(
 
 /// Its last run, and where that has launched last.
 async fn job_row(batch: &Api, job: &Value) -> Vec<String> {
-    let last = &job["status"]["lastRun"];
-    let (name, run) = match last.is_null() {
-        true => ("-".to_owned(), Value::Null),
-        false => (
-            format!("{}/{}", text(&job["id"]), last["id"]),
-            batch.get(&run_path(&last["id"])).await.unwrap_or_default(),
+    let (name, run) = match JobStatus::of(job).last_run {
+        None => ("-".to_owned(), Run::default()),
+        Some(last) => (
+            format!("{}/{}", text(&job["id"]), last.id),
+            batch.get(&run_path(last.id)).await.unwrap_or(last),
         ),
     };
-    let host = items(&run["attempts"]).rev().find_map(|it| it["host"].as_str()).unwrap_or_default();
+    let host = run.attempts().rev().find_map(|it| it.host.as_deref()).unwrap_or_default();
     let (service, image) =
         (service_of(job).unwrap_or_default(), text(&job["task"]["docker"]["image"]));
-    let created = text(&last["createdAt"]);
+    let created = &run.created_at;
     [service, &name, job_state(job), "", host, "", "-", &age_of(created), image, created]
         .map(str::to_owned)
         .into()

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_draft::json::{items, text};
+use meros_api::jobs::{Attempt, JobStatus, Run};
+use meros_draft::json::text;
 use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -58,14 +59,13 @@ impl Runner<'_> {
 
     /// Runs a job, unless its last run has succeeded or still goes on.
     pub(super) async fn complete(&self, job: &Value, wait: Wait) -> Result<(), Failure> {
-        let last = &job["status"]["lastRun"];
-        if last["state"] == "succeeded" {
-            self.say(job, "succeeded earlier");
-            Ok(())
-        } else if is_active(last) {
-            self.watch(job, last, wait).await
-        } else {
-            self.run(job, wait).await
+        match JobStatus::of(job).last_run {
+            Some(last) if last.state == "succeeded" => {
+                self.say(job, "succeeded earlier");
+                Ok(())
+            }
+            Some(last) if last.ended_at.is_none() => self.watch(job, &last, wait).await,
+            _ => self.run(job, wait).await,
         }
     }
 
@@ -73,9 +73,10 @@ impl Runner<'_> {
     pub(super) async fn run(&self, job: &Value, wait: Wait) -> Result<(), Failure> {
         self.stop(job).await?;
         // Two commands at once get the same run.
-        let token = json!({"token": format!("after-{}", job["status"]["lastRun"]["id"])});
+        let last = JobStatus::of(job).last_run.map(|run| run.id);
+        let token = json!({"token": format!("after-{}", json!(last))});
         let path = job_path(text(&job["id"])) + "/runs";
-        let run = self.batch.call(Method::POST, &path, Some(&token)).await?;
+        let run = self.batch.post(&path, Some(&token)).await?;
         self.watch(job, &run, wait).await
     }
 
@@ -91,30 +92,29 @@ impl Runner<'_> {
     }
 
     async fn stop(&self, job: &Value) -> Result<(), Failure> {
-        let last = &job["status"]["lastRun"];
-        if is_active(last) {
-            self.batch.call(Method::POST, &(run_path(&last["id"]) + "/stop"), None).await?;
-            self.follow(job, last, Wait::UntilEnd).await?;
+        if let Some(last) = JobStatus::of(job).last_run.filter(|it| it.ended_at.is_none()) {
+            self.batch.call(Method::POST, &(run_path(last.id) + "/stop"), None).await?;
+            self.follow(job, &last, Wait::UntilEnd).await?;
         }
         Ok(())
     }
 
-    async fn watch(&self, job: &Value, run: &Value, wait: Wait) -> Result<(), Failure> {
-        self.say(job, &format!("runs as {}/{}", text(&job["id"]), run["id"]));
+    async fn watch(&self, job: &Value, run: &Run, wait: Wait) -> Result<(), Failure> {
+        self.say(job, &format!("runs as {}/{}", text(&job["id"]), run.id));
         if wait == Wait::Not {
             return Ok(());
         }
         let (run, service) = (self.follow(job, run, wait).await?, name(job));
-        if is_active(&run) {
+        if run.ended_at.is_none() {
             errln!(
                 "warning: {service} is a job and still runs; --wait waits for its end. If it is a server, declare a \
                  port or remove its restart policy: the name of a job doesn't resolve"
             );
-        } else if run["state"] == "succeeded" {
+        } else if run.state == "succeeded" {
             self.say(job, "succeeded");
         } else {
             let (state, why, output) =
-                (text(&run["state"]), text(&run["message"]), self.output(&run).await);
+                (run.state.as_str(), run.message.as_str(), self.output(&run).await);
             return Err(Failure::new(format!("{service} {state}: {}{output}", escape(why))).hint(format!(
                 "`meros compose logs {service}` prints all its output, and the next `up` runs it again"
             )));
@@ -123,24 +123,22 @@ impl Runner<'_> {
     }
 
     /// Returns the run once it has ended, or has run for as long as `wait` says.
-    async fn follow(&self, job: &Value, run: &Value, wait: Wait) -> Result<Value, Failure> {
+    async fn follow(&self, job: &Value, run: &Run, wait: Wait) -> Result<Run, Failure> {
         let mut events = self.batch.events("/v1/batch/events").await.map(Events::new);
         let (began, mut started, mut printed) = (Instant::now(), None, BTreeSet::new());
         loop {
-            let run =
-                outlast(async || self.batch.get::<Value>(&run_path(&run["id"])).await).await?;
-            let has_run_long = run["state"] == "running"
+            let run = outlast(async || self.batch.get::<Run>(&run_path(run.id)).await).await?;
+            let has_run_long = run.state == "running"
                 && started.get_or_insert_with(Instant::now).elapsed() >= PATIENCE;
-            if !is_active(&run) || wait == Wait::Briefly && has_run_long {
+            if run.ended_at.is_some() || wait == Wait::Briefly && has_run_long {
                 return Ok(run);
             }
             if let Some(limit) = self.change.timeout().filter(|limit| began.elapsed() >= *limit) {
                 let what = format!("{} hasn't ended after {}", name(job), spans::text(limit));
                 return Err(Failure::new(what).hint("it goes on, and the next `up` waits for it"));
             }
-            for why in items(&run["waiting"]).map(text).filter(|_| began.elapsed() >= LOOK_INTERVAL)
-            {
-                if run["running"] == 0 && printed.insert(why.to_owned()) {
+            for why in run.obstacles().iter().filter(|_| began.elapsed() >= LOOK_INTERVAL) {
+                if printed.insert(why.to_owned()) {
                     self.say(job, &format!("waits: {}", escape(why)));
                 }
             }
@@ -149,13 +147,13 @@ impl Runner<'_> {
     }
 
     /// The last lines of the attempt that failed last, each after a line break.
-    async fn output(&self, run: &Value) -> String {
-        let has_failed = |it: &&Value| it["taskId"].is_string() && it["exitCode"] != 0;
-        let Some(attempt) = items(&run["attempts"]).rfind(has_failed) else { return String::new() };
+    async fn output(&self, run: &Run) -> String {
+        let has_failed = |it: &&Attempt| it.task_id.is_some() && it.exit_code != Some(0);
+        let Some(attempt) = run.attempts().rfind(has_failed) else { return String::new() };
         let task = Task {
-            id: text(&attempt["taskId"]).to_owned(),
-            framework_id: text(&attempt["frameworkId"]).to_owned(),
-            slave_id: text(&attempt["agentId"]).to_owned(),
+            id: attempt.task_id.clone().unwrap_or_default(),
+            framework_id: attempt.framework_id.clone().unwrap_or_default(),
+            slave_id: attempt.agent_id.clone().unwrap_or_default(),
             state: "TASK_FAILED".to_owned(),
             ..Task::default()
         };
@@ -190,8 +188,4 @@ async fn next_event(events: &mut Option<Events>, job: &Value) {
 
 fn name(job: &Value) -> String {
     escape(service_of(job).unwrap_or_default()).into_owned()
-}
-
-fn is_active(run: &Value) -> bool {
-    run.is_object() && run["endedAt"].is_null()
 }

@@ -3,6 +3,7 @@
 //! Only those with the label [`COMPOSE_SERVICE`] belong to it. A cluster needs no batch framework for projects
 //! without jobs.
 
+use meros_api::jobs::{JobStatus, Run};
 use meros_compose::{Deployed, Fabric, Project, is_step_of, job_prefix};
 use meros_draft::json::{items, text};
 use meros_proto::labels::COMPOSE_SERVICE;
@@ -97,14 +98,13 @@ impl Running {
         for last in self
             .jobs
             .own()
-            .map(|job| &job["status"]["lastRun"])
-            .filter(|it| it["state"] == "running")
+            .filter_map(|job| JobStatus::of(job).last_run)
+            .filter(|it| it.state == "running")
         {
-            let run: Value = batch.get(&run_path(&last["id"])).await?;
-            let attempts = items(&run["attempts"])
-                .filter(|it| it["startedAt"].is_string() && it["endedAt"].is_null());
+            let run: Run = batch.get(&run_path(last.id)).await?;
+            let attempts = run.attempts().filter(|it| it.ended_at.is_none());
             tasks.extend(
-                attempts.map(|it| [&it["startedAt"], &it["taskId"]].map(|it| text(it).to_owned())),
+                attempts.filter_map(|it| Some([it.started_at.clone()?, it.task_id.clone()?])),
             );
         }
         tasks.sort();

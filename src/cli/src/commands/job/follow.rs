@@ -3,26 +3,27 @@
 use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
-use meros_draft::json::items;
+use meros_api::jobs::{Attempt, Run};
 use meros_sdk::http::Streaming;
 use serde_json::Value;
 
-use super::{job_path, report, run_path, text, title};
+use super::{job_path, report, run_path, title};
 use crate::client::api::Api;
 use crate::client::outage::outlast;
 use crate::cluster::pulls::Pulls;
 use crate::commands::logs::{Followers, Lines, Output, POLL_INTERVAL, Source, Style, TaskKey};
 use crate::failure::{EXIT_FAILED, Failure};
+use crate::output::terminal::escape;
 use crate::output::watch::next_change;
 
 /// Shorter waits aren't worth a message.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits for the end of `run`, and fails as it does.
-pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), Failure> {
+pub(super) async fn wait(batch: &Api, master: &Api, run: &Run) -> Result<(), Failure> {
     // A run on every agent begins with none.
-    let is_array = run["completions"] != 1;
-    let path = format!("{}?attempts={}", run_path(&run["id"]), !is_array);
+    let is_array = run.completions != 1;
+    let path = format!("{}?attempts={}", run_path(run.id), !is_array);
     let mut versions = RunVersions { batch, path, changes: None };
     let mut attempts = Attempts::new(master, 0, Lines::beside_work());
     let (mut reported, mut reported_at, mut has_news) = (Vec::new(), Instant::now(), true);
@@ -31,13 +32,13 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
         let next = attempts.during(versions.next(has_news.then_some(REPORT_INTERVAL)));
         let run = pulls.during(next, |line| errln!("{line}")).await?;
         attempts.update(&run).await;
-        if run["endedAt"].is_string() {
+        if run.ended_at.is_some() {
             break run;
         }
         follow_pulls(batch, &run, &mut job, &mut pulls).await;
-        let waiting = items(&run["waiting"]).filter(|_| run["running"] == 0);
+        let waiting = run.obstacles().iter();
         let lines: Vec<_> = waiting
-            .map(|why| format!("waiting: {}", text(why)))
+            .map(|why| format!("waiting: {}", escape(why)))
             .chain(is_array.then(|| report::progress(&run)))
             .collect();
         if reported_at.elapsed() >= REPORT_INTERVAL {
@@ -45,7 +46,7 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
             (reported, reported_at) = (lines.clone(), Instant::now());
         }
         // The reasons for a wait may change without an event.
-        has_news = lines != reported || run["running"] == 0;
+        has_news = lines != reported || run.running == Some(0);
     };
     // The result matters more than the output.
     if let Err(failure) = attempts.followers.finish().await {
@@ -53,47 +54,46 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Value) -> Result<(), F
     }
     if is_array {
         errln!("{}", report::progress(&run));
-        errln!(
-            "`meros job logs {} {} --index N` prints a task's output",
-            text(&run["job"]),
-            run["id"]
-        );
+        errln!("`meros job logs {} {} --index N` prints a task's output", escape(&run.job), run.id);
     }
-    if run["state"] == "succeeded" {
+    if run.state == "succeeded" {
         return Ok(());
     }
-    let code = items(&run["attempts"]).next_back().and_then(exit_code);
-    let failure =
-        Failure::new(format!("{} {}: {}", title(&run), text(&run["state"]), text(&run["message"])));
+    let code = run.attempts().next_back().and_then(exit_code);
+    let failure = Failure::new(format!("{} {}: {}", title(&run), run.state, escape(&run.message)));
     Err(failure.exit_code(code.filter(|code| *code != 0).unwrap_or(EXIT_FAILED)))
 }
 
 /// Of the attempts that are launched and haven't started. `job` is read when the first one needs its image.
-async fn follow_pulls(batch: &Api, run: &Value, job: &mut Option<Value>, pulls: &mut Pulls) {
-    let is_staging = |it: &&Value| {
-        it["launchedAt"].is_string() && it["startedAt"].is_null() && it["endedAt"].is_null()
+async fn follow_pulls(batch: &Api, run: &Run, job: &mut Option<Value>, pulls: &mut Pulls) {
+    let is_staging = |it: &&Attempt| {
+        it.launched_at.is_some() && it.started_at.is_none() && it.ended_at.is_none()
     };
-    for attempt in items(&run["attempts"]).filter(is_staging) {
+    for attempt in run.attempts().filter(is_staging) {
         if job.is_none() {
-            *job = Some(batch.get(&job_path(&text(&run["job"]))).await.unwrap_or_default());
+            *job = Some(batch.get(&job_path(&run.job)).await.unwrap_or_default());
         }
         let image = job.as_ref().and_then(|job| job["task"]["docker"]["image"].as_str());
-        pulls.follow(&text(&attempt["agentId"]), &BTreeSet::from_iter(image), REPORT_INTERVAL);
+        pulls.follow(
+            attempt.agent_id.as_deref().unwrap_or_default(),
+            &BTreeSet::from_iter(image),
+            REPORT_INTERVAL,
+        );
     }
 }
 
 /// As a shell reports it: 128 plus the number of a signal.
-fn exit_code(attempt: &Value) -> Option<u8> {
+fn exit_code(attempt: &Attempt) -> Option<u8> {
     let of_signal =
-        || Some(128 + i64::from(meros_proto::signals::number(attempt["signal"].as_str()?)?));
-    attempt["exitCode"].as_i64().or_else(of_signal)?.try_into().ok()
+        || Some(128 + i64::from(meros_proto::signals::number(attempt.signal.as_ref()?)?));
+    attempt.exit_code.map(i64::from).or_else(of_signal)?.try_into().ok()
 }
 
 /// Prints the output of one index of `run`.
 pub(super) async fn logs(
     batch: &Api,
     master: &Api,
-    mut run: Value,
+    mut run: Run,
     index: u32,
     lines: Lines,
 ) -> Result<(), Failure> {
@@ -108,8 +108,8 @@ pub(super) async fn logs(
     let follows = lines.follow && !lines.previous;
     let outputs = tasks.into_iter().filter_map(|task| attempts.output_if_new(task)).collect();
     attempts.followers.begin(outputs, follows).await?;
-    let mut versions = RunVersions { batch, path: run_path(&run["id"]), changes: None };
-    while follows && run["endedAt"].is_null() {
+    let mut versions = RunVersions { batch, path: run_path(run.id), changes: None };
+    while follows && run.ended_at.is_none() {
         run = tokio::select! {
             run = attempts.during(versions.next(None)) => run?,
             () = lines.end() => break,
@@ -132,7 +132,7 @@ struct RunVersions<'a> {
 
 impl RunVersions<'_> {
     /// Waits for a change, but not beyond `patience`. A new stream of changes begins with one.
-    async fn next(&mut self, patience: Option<Duration>) -> Result<Value, Failure> {
+    async fn next(&mut self, patience: Option<Duration>) -> Result<Run, Failure> {
         if self.changes.is_none() {
             self.changes = self.batch.events("/ui/changes").await;
         }
@@ -170,7 +170,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// An attempt is printed to its end before the next one.
-    async fn update(&mut self, run: &Value) {
+    async fn update(&mut self, run: &Run) {
         for task in self.tasks_of(run) {
             let (key, has_ended) = (task.key.clone(), task.has_ended);
             if let Some(output) = self.output_if_new(task) {
@@ -187,14 +187,16 @@ impl<'a> Attempts<'a> {
         self.seen.insert(task.key.clone()).then(|| Output::new(task, self.style, None))
     }
 
-    fn tasks_of(&self, run: &Value) -> Vec<Source> {
-        let own = items(&run["attempts"])
-            .filter(|it| it["index"] == self.index && it["taskId"].is_string());
-        let task = |attempt: &Value| Source {
-            key: TaskKey { framework: text(&attempt["frameworkId"]), id: text(&attempt["taskId"]) },
-            agent: text(&attempt["agentId"]),
-            has_ended: attempt["endedAt"].is_string(),
-            had_output: attempt["endedAt"].is_string() && attempt["startedAt"].is_string(),
+    fn tasks_of(&self, run: &Run) -> Vec<Source> {
+        let own = run.attempts().filter(|it| it.index == self.index && it.task_id.is_some());
+        let task = |attempt: &Attempt| Source {
+            key: TaskKey {
+                framework: attempt.framework_id.clone().unwrap_or_default(),
+                id: attempt.task_id.clone().unwrap_or_default(),
+            },
+            agent: attempt.agent_id.clone().unwrap_or_default(),
+            has_ended: attempt.ended_at.is_some(),
+            had_output: attempt.ended_at.is_some() && attempt.started_at.is_some(),
             ..Source::default()
         };
         own.map(task).collect()

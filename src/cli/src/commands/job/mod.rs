@@ -8,6 +8,7 @@ mod submit;
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use meros_api::jobs::{JobStatus, Run};
 use meros_draft::json::items;
 use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
@@ -18,6 +19,7 @@ use crate::client::api::Api;
 use crate::cluster::names;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
+use crate::output::terminal::escape;
 
 /// Arguments of `meros job`.
 #[derive(Debug, clap::Args)]
@@ -170,15 +172,15 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
         Order::History { name, format, .. } => report::history(batch, &name.job, format).await,
         Order::Logs { name, index, lines } => {
             let run = name.get(batch).await?;
-            if let (None, Some(count @ 2..)) = (index, run["completions"].as_u64()) {
-                errln!("index 0 of {count}; `meros logs {}/{}` prints all", name.job, run["id"]);
+            if let (None, count @ 2..) = (index, run.completions) {
+                errln!("index 0 of {count}; `meros logs {}/{}` prints all", name.job, run.id);
             }
             follow::logs(batch, master, run, index.unwrap_or(0), lines).await
         }
         Order::Stop { name, run, .. } => stop(batch, &name.job, run).await,
         Order::Retry(Confirmed { name, .. }) => {
-            let path = run_path(&name.get(batch).await?["id"]) + "/retry";
-            batch.call(Method::POST, &path, None).await.map(|run| outln!("started {}", title(&run)))
+            let path = run_path(name.get(batch).await?.id) + "/retry";
+            batch.post(&path, None).await.map(|run| outln!("started {}", title(&run)))
         }
         Order::Suspend(Confirmed { name, .. }) => {
             change(Method::POST, &name.job, "/suspend", "suspended").await
@@ -264,18 +266,18 @@ pub(crate) async fn whole_id(batch: &Api, wanted: &str) -> Result<String, Failur
 
 impl RunName {
     /// The run with its attempts.
-    async fn get(&self, batch: &Api) -> Result<Value, Failure> {
+    async fn get(&self, batch: &Api) -> Result<Run, Failure> {
         let job: Value = batch.get(&job_path(&self.job)).await?;
         self.get_of(batch, &job).await
     }
 
     /// The same if the job was read already.
-    async fn get_of(&self, batch: &Api, job: &Value) -> Result<Value, Failure> {
-        let id = self.run.or(job["status"]["lastRun"]["id"].as_u64());
+    async fn get_of(&self, batch: &Api, job: &Value) -> Result<Run, Failure> {
+        let id = self.run.or(JobStatus::of(job).last_run.map(|run| run.id));
         let id = id.ok_or_else(|| Failure::new(format!("{} has not run yet", self.job)))?;
-        let run: Value = batch.get(&run_path(&id.into())).await?;
-        if run["job"] != self.job {
-            return Err(Failure::new(format!("run {id} belongs to {}", text(&run["job"]))));
+        let run: Run = batch.get(&run_path(id)).await?;
+        if run.job != self.job {
+            return Err(Failure::new(format!("run {id} belongs to {}", escape(&run.job))));
         }
         Ok(run)
     }
@@ -284,11 +286,11 @@ impl RunName {
 /// Whether the job has active runs, and none of them has started a task. Such a run may wait for ever.
 async fn only_waits(batch: &Api, job: &str) -> Result<bool, Failure> {
     let shown: Value = batch.get(&job_path(job)).await?;
-    let active = items(&shown["status"]["activeRuns"]);
-    let has_runs = active.len() > 0;
+    let active = JobStatus::of(&shown).active_runs;
+    let has_runs = !active.is_empty();
     for id in active {
-        let run: Value = batch.get(&format!("{}?attempts=false", run_path(id))).await?;
-        if run["state"] != "waiting" {
+        let run: Run = batch.get(&format!("{}?attempts=false", run_path(id))).await?;
+        if run.state != "waiting" {
             return Ok(false);
         }
     }
@@ -298,9 +300,11 @@ async fn only_waits(batch: &Api, job: &str) -> Result<bool, Failure> {
 async fn stop(batch: &Api, job: &str, only: Option<u64>) -> Result<(), Failure> {
     let shown: Value = batch.get(&job_path(job)).await?;
     // The newest first, so that no queued run starts meanwhile.
-    let runs: Vec<_> = items(&shown["status"]["activeRuns"])
+    let runs: Vec<_> = JobStatus::of(&shown)
+        .active_runs
+        .into_iter()
         .rev()
-        .filter(|run| only.is_none_or(|only| **run == only))
+        .filter(|run| only.is_none_or(|only| *run == only))
         .collect();
     if runs.is_empty() {
         outln!("nothing to stop");
@@ -324,19 +328,19 @@ pub(crate) fn job_path(id: &str) -> String {
     format!("/v1/batch/jobs/{}", utf8_percent_encode(id, NON_ALPHANUMERIC))
 }
 
-pub(crate) fn run_path(id: &Value) -> String {
+pub(crate) fn run_path(id: u64) -> String {
     format!("/v1/batch/runs/{id}")
 }
 
-fn title(run: &Value) -> String {
-    format!("run {} of {}", run["id"], text(&run["job"]))
+fn title(run: &Run) -> String {
+    format!("run {} of {}", run.id, escape(&run.job))
 }
 
 /// A value for the terminal; `-` for none.
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".into(),
-        Value::String(text) => crate::output::terminal::escape(text).into(),
+        Value::String(text) => escape(text).into(),
         other => other.to_string(),
     }
 }

@@ -1,8 +1,9 @@
 //! `meros job list`, `history` and `why`.
 
+use meros_api::jobs::{JobStatus, Run, Runs};
 use meros_draft::json::items;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{RunName, job_path, text, title};
 use crate::client::api::Api;
@@ -32,10 +33,11 @@ pub(super) async fn list(
         Table::new(&["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN", "LAST START"])
             .wide(format, &["CPUS", "MEM(MiB)", "COMMAND"]);
     for job in &jobs {
-        let (status, mut row) = (&job["status"], cells(job, &["id", "api"]));
-        row.push(text(&status["lastRun"]["state"]));
-        row.extend(cells(status, &["successes", "failures"]));
-        row.extend([next_run(job), format.time(&text(&status["lastRun"]["startedAt"]))]);
+        let (status, mut row) = (JobStatus::of(job), cells(job, &["id", "api"]));
+        let (state, started) =
+            status.last_run.map_or(("-".to_owned(), None), |run| (run.state, run.started_at));
+        row.extend([state, status.successes.to_string(), status.failures.to_string()]);
+        row.extend([next_run(job), time(started.as_deref(), format)]);
         row.extend(cells(&job["task"], &["cpus", "mem", "cmd"]));
         table.row(row);
     }
@@ -63,19 +65,28 @@ pub(super) async fn page_after(batch: &Api, id: &str) -> Result<Value, Failure> 
 }
 
 pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<(), Failure> {
-    let answer: Value = batch.get(&(job_path(job) + "/runs?limit=10000")).await?;
-    let row = |run: &Value| {
-        let (before, after) = (["id", "state", "trigger"], ["message", "succeeded", "failed"]);
-        [cells(run, &before), times(run, format), cells(run, &after)].concat()
-    };
-    print(
-        items(&answer["runs"]).as_slice(),
-        format,
-        Table::new(&["RUN", "STATE", "TRIGGER", "STARTED", "ENDED", "MESSAGE"])
-            .wide(format, &["SUCCEEDED", "FAILED"]),
-        &row,
-        "no runs",
-    );
+    let Runs { runs } = batch.get(&(job_path(job) + "/runs?limit=10000")).await?;
+    if format.is_data() {
+        format.print(&json!(runs));
+        return Ok(());
+    }
+    let mut table = Table::new(&["RUN", "STATE", "TRIGGER", "STARTED", "ENDED", "MESSAGE"])
+        .wide(format, &["SUCCEEDED", "FAILED"]);
+    for run in runs {
+        let [started, ended] = [run.started_at, run.ended_at].map(|at| time(at.as_deref(), format));
+        let [succeeded, failed] = [run.succeeded, run.failed].map(|count| count.to_string());
+        table.row(vec![
+            run.id.to_string(),
+            run.state,
+            run.trigger,
+            started,
+            ended,
+            run.message,
+            succeeded,
+            failed,
+        ]);
+    }
+    table.print("no runs");
     Ok(())
 }
 
@@ -87,9 +98,9 @@ pub(crate) async fn explanation(
 ) -> Result<Value, Failure> {
     let (name, shown) =
         (RunName { job: job.to_owned(), run }, batch.get::<Value>(&job_path(job)).await?);
-    let has_run = run.is_some() || !shown["status"]["lastRun"].is_null();
-    let run = if has_run { name.get_of(batch, &shown).await? } else { Value::Null };
-    Ok(serde_json::json!({"id": job, "status": shown["status"], "run": run}))
+    let has_run = run.is_some() || JobStatus::of(&shown).last_run.is_some();
+    let run = if has_run { Some(name.get_of(batch, &shown).await?) } else { None };
+    Ok(json!({"id": job, "status": shown["status"], "run": run}))
 }
 
 /// Explains the run, or the job's last one.
@@ -102,47 +113,48 @@ pub(crate) async fn why(
     let name = RunName { job: job.to_owned(), run };
     let job: Value = batch.get(&job_path(&name.job)).await?;
     outln!("next run: {}", next_run(&job));
-    for (key, what) in [("lastSkipped", "skipped"), ("lastUndelivered", "notification failed")] {
-        if let Some(incident) = job["status"].get(key) {
-            outln!("{what} {}: {}", text(&incident["at"]), text(&incident["why"]));
+    let status = JobStatus::of(&job);
+    for (incident, what) in
+        [(status.last_skipped, "skipped"), (status.last_undelivered, "notification failed")]
+    {
+        if let Some(incident) = incident {
+            outln!("{what} {}: {}", escape(&incident.at), escape(&incident.why));
         }
     }
-    if job["status"]["lastRun"].is_null() && name.run.is_none() {
+    if status.last_run.is_none() && name.run.is_none() {
         return Ok(());
     }
     let run = name.get_of(batch, &job).await?;
-    outln!("{} ({}): {}", title(&run), text(&run["trigger"]), text(&run["state"]));
-    let reasons = items(&run["waiting"]).chain([&run["message"]]).filter(|why| *why != "");
+    outln!("{} ({}): {}", title(&run), escape(&run.trigger), escape(&run.state));
+    let reasons = run.waiting.iter().flatten().chain([&run.message]).filter(|why| !why.is_empty());
     reasons
-        .map(text)
-        .chain((run["completions"] != 1).then(|| progress(&run)))
+        .map(|why| escape(why).into_owned())
+        .chain((run.completions != 1).then(|| progress(&run)))
         .for_each(|line| outln!("  {line}"));
-    if let Some(framework) = run["demand"]["frameworkId"].as_str() {
-        let demands = Demands::read(master, framework).await;
-        let sentences = demands.sentences(&text(&run["demand"]["id"]), |_| false);
+    if let Some(demand) = &run.demand {
+        let demands = Demands::read(master, &demand.framework_id).await;
+        let sentences = demands.sentences(&demand.id, |_| false);
         sentences.iter().for_each(|line| outln!("  {}", escape(line)));
     }
     outln!();
     let (failed, others): (Vec<_>, Vec<_>) =
-        items(&run["attempts"]).cloned().partition(|attempt| attempt["state"] == "failed");
-    let shown: Vec<_> = failed.into_iter().chain(others).take(ATTEMPTS_SHOWN).collect();
-    let row = |attempt: &Value| {
-        let place = cells(attempt, &["index", "attempt", "state", "host"]);
-        [place, times(attempt, Format::default()), cells(attempt, &["message"])].concat()
-    };
-    print(
-        &shown,
-        Format::default(),
-        Table::new(&["INDEX", "ATTEMPT", "STATE", "HOST", "STARTED", "ENDED", "MESSAGE"]),
-        &row,
-        "no tasks",
-    );
-    if items(&run["attempts"]).len() > ATTEMPTS_SHOWN {
+        run.attempts().cloned().partition(|attempt| attempt.state == "failed");
+    let mut table =
+        Table::new(&["INDEX", "ATTEMPT", "STATE", "HOST", "STARTED", "ENDED", "MESSAGE"]);
+    for it in failed.into_iter().chain(others).take(ATTEMPTS_SHOWN) {
+        let [started, ended] =
+            [it.started_at, it.ended_at].map(|at| time(at.as_deref(), Format::default()));
+        let [index, attempt] = [it.index, it.attempt].map(|number| number.to_string());
+        let host = it.host.unwrap_or_else(|| "-".to_owned());
+        table.row(vec![index, attempt, it.state, host, started, ended, it.message]);
+    }
+    table.print("no tasks");
+    if run.attempts().len() > ATTEMPTS_SHOWN {
         outln!("only {ATTEMPTS_SHOWN} attempts are shown, failed ones first");
     }
-    let crashed = items(&run["attempts"]).rfind(|attempt| attempt["state"] == "failed");
+    let crashed = run.attempts().rfind(|attempt| attempt.state == "failed");
     if let Some(id) =
-        crashed.and_then(|it| it["taskId"].as_str()).filter(|_| run["state"] != "succeeded")
+        crashed.and_then(|it| it.task_id.as_deref()).filter(|_| run.state != "succeeded")
     {
         task::show::print_quote(id, &task::show::last_lines(master, id).await);
     }
@@ -150,10 +162,11 @@ pub(crate) async fn why(
 }
 
 pub(super) fn next_run(job: &Value) -> String {
-    let parents: Vec<String> = items(&job["status"]["waitsForJobs"]).map(text).collect();
-    match job["status"].get("nextRunAt") {
+    let status = JobStatus::of(job);
+    let parents = Vec::from_iter(status.waits_for_jobs.iter().map(|it| escape(it)));
+    match status.next_run_at {
         _ if job["suspended"] == true => "suspended".into(),
-        Some(time) => text(time),
+        Some(time) => escape(&time).into_owned(),
         None if parents.is_empty() => "on request".into(),
         None => format!(
             "after {}",
@@ -162,32 +175,20 @@ pub(super) fn next_run(job: &Value) -> String {
     }
 }
 
-pub(super) fn progress(run: &Value) -> String {
+pub(super) fn progress(run: &Run) -> String {
     format!(
         "{} of {} succeeded, {} failed, {} running",
-        run["succeeded"], run["completions"], run["failed"], run["running"]
+        run.succeeded,
+        run.completions,
+        run.failed,
+        run.running.unwrap_or_default()
     )
-}
-
-/// When a run or an attempt started and ended.
-fn times(object: &Value, format: Format) -> Vec<String> {
-    ["startedAt", "endedAt"].map(|key| format.time(&text(&object[key]))).into()
 }
 
 fn cells(object: &Value, keys: &[&str]) -> Vec<String> {
     keys.iter().map(|key| text(&object[key])).collect()
 }
 
-fn print(
-    objects: &[Value],
-    format: Format,
-    mut table: Table,
-    row: &dyn Fn(&Value) -> Vec<String>,
-    none: &str,
-) {
-    if format.is_data() {
-        return format.print(&objects.into());
-    }
-    objects.iter().for_each(|object| table.row(row(object)));
-    table.print(none);
+fn time(at: Option<&str>, format: Format) -> String {
+    format.time(at.unwrap_or("-"))
 }

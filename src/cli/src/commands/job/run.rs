@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use meros_api::jobs::Run;
 use meros_draft::constraints::{Constraint, constraint};
 use meros_draft::mounts::{self, Mount};
 use meros_draft::secrets::{self, Attachment};
@@ -139,9 +140,9 @@ pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Resu
         }
     };
     let parameters = json!({"args": args, "token": flags.token});
-    let run = batch.call(Method::POST, &(job_path(&job) + "/runs"), Some(&parameters)).await?;
+    let run: Run = batch.post(&(job_path(&job) + "/runs"), Some(&parameters)).await?;
     if flags.no_wait {
-        outln!("{job} {}", run["id"]);
+        outln!("{job} {}", run.id);
         return Ok(());
     }
     // Ctrl-C must stop the run as soon as its title is shown.
@@ -151,7 +152,7 @@ pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Resu
     tokio::select! {
         result = follow::wait(batch, master, &run) => result,
         Some(()) = interrupt.recv() => {
-            batch.call(Method::POST, &(run_path(&run["id"]) + "/stop"), None).await?;
+            batch.call(Method::POST, &(run_path(run.id) + "/stop"), None).await?;
             Err(Failure::new(format!("{} is being stopped", title(&run))).exit_code(EXIT_INTERRUPTED))
         }
     }

@@ -1,0 +1,128 @@
+//! The state of jobs and runs in the batch framework's `/v1/batch`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The field `status` beside a job's definition.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct JobStatus {
+    pub active_runs: Vec<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_run: Option<Run>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_run_at: Option<String>,
+    pub waits_for_jobs: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_skipped: Option<Incident>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_undelivered: Option<Incident>,
+    pub successes: u64,
+    pub failures: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Incident {
+    pub at: String,
+    pub why: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Runs {
+    pub runs: Vec<Run>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Run {
+    pub id: u64,
+    pub job: String,
+    pub state: String,
+    pub message: String,
+    pub trigger: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub round: BTreeMap<String, u64>,
+    pub args: Vec<String>,
+    pub scheduled_at: String,
+    pub created_at: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<String>,
+    pub completions: u32,
+    pub succeeded: u32,
+    pub failed: u32,
+    /// This field and those after it are only in answers to a GET of runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub running: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub demand: Option<Demand>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempts: Option<Vec<Attempt>>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Demand {
+    pub framework_id: String,
+    pub id: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Attempt {
+    pub index: u32,
+    pub attempt: u32,
+    pub state: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub task_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub framework_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub agent_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub launched_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
+    pub out_of_memory: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    pub message: String,
+}
+
+impl JobStatus {
+    /// Empty for a mere definition.
+    pub fn of(job: &serde_json::Value) -> Self {
+        Self::deserialize(&job["status"]).unwrap_or_default()
+    }
+}
+
+impl Run {
+    pub fn attempts(&self) -> std::slice::Iter<'_, Attempt> {
+        self.attempts.as_deref().unwrap_or_default().iter()
+    }
+
+    /// Why none of its tasks runs.
+    pub fn obstacles(&self) -> &[String] {
+        self.waiting.as_deref().filter(|_| self.running == Some(0)).unwrap_or_default()
+    }
+}
