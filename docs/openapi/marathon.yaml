@@ -579,7 +579,7 @@ paths:
                         runs: {type: string, description: 'Image and command, or the containers of a pod'}
                         role: {type: string}
                         labels: {type: object, additionalProperties: {type: string}}
-                        deployments: {type: array, items: {type: object}}
+                        deployments: {type: array, items: {type: object, properties: {id: {type: string}}}}
                         progress: {type: object, description: 'Of an update: updated, instances, waitsFor, and failure with message and attempts while agents cannot get its images or URIs'}
                         lastTaskFailure: {type: object}
                         autoscale: {type: object, description: 'min, max, and lastDecision and lastChange with at, from, to and reason'}

@@ -2,13 +2,13 @@
 //!
 //! Only the master knows all reservations, so the caller names their instances.
 
+use meros_api::apps::{Orphan, Orphans};
 use meros_marathon_core::instances::InstanceId;
 use meros_marathon_core::volumes::Adoption;
 use meros_plugin_api::authz::Action;
 use meros_proto::ids::AgentId;
 use meros_service::http::{ApiError, Reply, Request};
 use meros_service::json::{At, count, integer, text};
-use serde_json::json;
 
 use super::apps::sees;
 use super::changes::read_body;
@@ -21,8 +21,9 @@ pub(crate) async fn find(api: &Api, request: &Request) -> Result<Reply, ApiError
         |id: &InstanceId| view.instances.get(id.app()).is_some_and(|it| it.contains_key(id));
     let asked = request.query.all("instance").filter_map(InstanceId::parse);
     let orphans = asked.filter(|id| sees(api, &request.caller, id.app()) && !is_known(id));
-    let shown = orphans.map(|id| json!({"instance": id.as_str(), "appId": id.app()}));
-    Ok(Reply::ok(&json!({"orphans": Vec::from_iter(shown)})))
+    let shown =
+        orphans.map(|id| Orphan { instance: id.as_str().to_owned(), app_id: id.app().to_string() });
+    Ok(Reply::ok(&Orphans { orphans: Vec::from_iter(shown) }))
 }
 
 /// POST `/v2/orphans/adopt`
@@ -31,7 +32,7 @@ pub(crate) async fn adopt(api: &Api, request: &Request) -> Result<Reply, ApiErro
     let id = wish.instance.clone();
     api.term.gate.check(&request.caller, Action::UpdateRunSpec, id.app().as_str())?;
     api.adopt(wish).await?;
-    Ok(Reply::ok(&json!({"instance": id.as_str(), "appId": id.app()})))
+    Ok(Reply::ok(&Orphan { instance: id.as_str().to_owned(), app_id: id.app().to_string() }))
 }
 
 fn adoption(at: At<'_>) -> Option<Adoption> {

@@ -1,8 +1,8 @@
 //! `/v2/relocations`: where instances could run if their named volumes left an agent.
 
+use meros_api::apps::{Relocation, Relocations};
 use meros_proto::ids::AgentId;
 use meros_service::http::{ApiError, Reply, Request};
-use serde_json::json;
 
 use super::apps::sees;
 use super::context::Api;
@@ -12,12 +12,15 @@ pub(crate) async fn find(api: &Api, request: &Request) -> Result<Reply, ApiError
     let agent = request.query.filled("agent").and_then(|it| AgentId::parse(it).ok());
     let missing = || ApiError::not_found("'agent' must be the id of an agent".to_owned());
     let all = api.relocations(agent.ok_or_else(missing)?).await?;
-    let shown = all.iter().filter(|it| sees(api, &request.caller, &it.spec.id)).map(|it| {
-        json!({
-            "appId": it.spec.id, "namespace": it.namespace, "volumes": it.volumes,
-            "instances": it.instances, "cpus": it.spec.cpus, "mem": it.spec.mem,
-            "agents": Vec::from_iter(it.agents.iter().map(AgentId::as_str)),
-        })
-    });
-    Ok(Reply::ok(&json!({"relocations": Vec::from_iter(shown)})))
+    let shown =
+        all.iter().filter(|it| sees(api, &request.caller, &it.spec.id)).map(|it| Relocation {
+            app_id: it.spec.id.to_string(),
+            namespace: it.namespace.clone(),
+            volumes: it.volumes.clone(),
+            instances: it.instances as u32,
+            cpus: it.spec.cpus,
+            mem: it.spec.mem,
+            agents: it.agents.iter().map(AgentId::to_string).collect(),
+        });
+    Ok(Reply::ok(&Relocations { relocations: Vec::from_iter(shown) }))
 }

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_api::apps;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::reconciler::history::{Revision, RevisionState, rollback_target};
@@ -13,7 +14,6 @@ use meros_plugin_api::authz::Action;
 use meros_service::http::{ApiError, Reply, Request, render};
 use meros_service::json::Faults;
 use meros_web::diff;
-use serde_json::{Value, json};
 
 use super::changes::{deployed, force, from_snapshot_with};
 use super::context::{Api, app_id, no_app};
@@ -30,15 +30,15 @@ pub(super) async fn list(api: &Api, request: &Request, id: &str) -> Result<Reply
     render(move || {
         let shown = all.iter().enumerate().rev().map(|(at, it)| {
             let before = at.checked_sub(1).map(|before| &all[before].spec);
-            json!({
-                "revision": it.number,
-                "state": it.state.as_str(),
-                "createdAt": it.spec.revision(),
-                "version": it.spec.version,
-                "diff": before.map(|before| difference(before, &it.spec)),
-            })
+            apps::Revision {
+                revision: it.number.into(),
+                state: it.state.as_str().to_owned(),
+                created_at: it.spec.revision().to_string(),
+                version: it.spec.version.to_string(),
+                diff: before.map(|before| difference(before, &it.spec)),
+            }
         });
-        Ok(Reply::ok(&json!({"id": current.id, "revisions": Value::from_iter(shown)})))
+        Ok(Reply::ok(&apps::Revisions { id: current.id.to_string(), revisions: shown.collect() }))
     })
     .await
 }
@@ -50,12 +50,12 @@ pub(super) async fn preview(api: &Api, request: &Request, id: &str) -> Result<Re
     let current = Arc::clone(known(&view, id)?);
     let chosen = chosen(&view, &current, request)?;
     render(move || {
-        Ok(Reply::ok(&json!({
-            "id": current.id,
-            "revision": chosen.number,
-            "state": chosen.state.as_str(),
-            "diff": difference(&current, &chosen.spec.with_live_settings_of(&current)),
-        })))
+        Ok(Reply::ok(&apps::Rollback {
+            id: current.id.to_string(),
+            revision: chosen.number.into(),
+            state: chosen.state.as_str().to_owned(),
+            diff: difference(&current, &chosen.spec.with_live_settings_of(&current)),
+        }))
     })
     .await
 }

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meros_api::apps;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::offers::blockers::Blocker;
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::view::View;
 use meros_service::http::{ApiError, Reply, Request, render};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::apps::sees;
 use super::context::{Api, app_id};
@@ -41,47 +42,38 @@ pub(super) async fn list(api: Arc<Api>, request: Request) -> Result<Reply, ApiEr
             all.push(of_app(&view, app, &status));
         }
         all.extend(groups.iter().filter(|(id, _)| !id.is_root()).map(|(id, status)| {
-            let mut shown = counts(id, "group", status);
-            let version = json!(root.groups.get(id).map(|it| it.version));
-            (shown["version"], shown["changedAt"]) = (version.clone(), version);
-            shown
+            let version = root.groups.get(id).map(|it| it.version.to_string());
+            apps::Status { changed_at: version.clone(), version, ..counts(id, "group", status) }
         }));
-        Ok(Reply::ok(&json!({ "statuses": all })))
+        Ok(Reply::ok(&apps::Statuses { statuses: all }))
     })
     .await
 }
 
-fn of_app(view: &View, app: &RunSpec, status: &Status) -> Value {
-    let mut shown = counts(&app.id, if app.pod.is_some() { "pod" } else { "app" }, status);
+fn of_app(view: &View, app: &RunSpec, status: &Status) -> apps::Status {
     let (cpus, mem) = status::size(app);
     let restart = view.restarts.of(app);
-    let deployments = view.deployments_of(&app.id).map(|it| json!({"id": it.plan.id.as_str()}));
-    for (key, value) in [
-        ("version", json!(app.version)),
-        ("changedAt", json!(app.revision())),
-        ("global", json!(app.global)),
-        ("cpus", json!(cpus)),
-        ("mem", json!(mem)),
-        ("runs", json!(status::program(app))),
-        ("role", json!(app.role)),
-        ("labels", json!(app.labels)),
-        ("deployments", deployments.collect()),
-        ("progress", json!(view.progress_of(app))),
-        ("autoscale", json!(super::autoscaling::status(view, app))),
-        ("rolledBack", json!(view.rollback_of(app))),
-        ("routeNotes", json!(Some(status::route_notes(view, app)).filter(|it| !it.is_empty()))),
-        ("waitsForVolume", json!(awaited_volume(view, app, status))),
-        ("lastTaskFailure", json!(view.failures.get(&app.id).map(|it| TaskFailureView::new(it)))),
-        (
-            "lastRestart",
-            json!(restart.map(|it| json!({"taskId": it.task.as_str(), "at": it.at.to_string()}))),
-        ),
-    ] {
-        if !value.is_null() {
-            shown[key] = value;
-        }
+    let deployments = view.deployments_of(&app.id).map(|it| it.plan.id.as_str().to_owned());
+    apps::Status {
+        version: Some(app.version.to_string()),
+        changed_at: Some(app.revision().to_string()),
+        global: Some(app.global),
+        cpus: Some(cpus),
+        mem: Some(mem),
+        runs: Some(status::program(app)),
+        role: Some(app.role.to_string()),
+        labels: Some(app.labels.clone()),
+        deployments: Some(deployments.map(|id| apps::DeploymentId { id }).collect()),
+        progress: json!(view.progress_of(app)),
+        autoscale: json!(super::autoscaling::status(view, app)),
+        rolled_back: view.rollback_of(app).map(|it| it.to_string()),
+        route_notes: status::route_notes(view, app),
+        waits_for_volume: awaited_volume(view, app, status).map(str::to_owned),
+        last_task_failure: json!(view.failures.get(&app.id).map(|it| TaskFailureView::new(it))),
+        last_restart: restart
+            .map(|it| apps::Restart { task_id: it.task.to_string(), at: it.at.to_string() }),
+        ..counts(&app.id, if app.pod.is_some() { "pod" } else { "app" }, status)
     }
-    shown
 }
 
 /// Why no agent can give a waiting instance its named volumes.
@@ -96,14 +88,15 @@ fn awaited_volume<'a>(view: &'a View, app: &RunSpec, status: &Status) -> Option<
     })
 }
 
-fn counts(id: &PathId, kind: &str, status: &Status) -> Value {
-    json!({
-        "id": id,
-        "kind": kind,
-        "state": status.state,
-        "wanted": status.wanted,
-        "running": status.running,
-        "up": status.serving,
-        "restarts": status.restarts,
-    })
+fn counts(id: &PathId, kind: &str, status: &Status) -> apps::Status {
+    apps::Status {
+        id: id.to_string(),
+        kind: kind.to_owned(),
+        state: status.state.to_owned(),
+        wanted: status.wanted as u64,
+        running: status.running as u64,
+        up: status.serving as u64,
+        restarts: Some(status.restarts),
+        ..apps::Status::default()
+    }
 }

@@ -8,6 +8,7 @@
 #![allow(missing_docs, reason = "docs/openapi describes the fields")]
 
 pub mod agents;
+pub mod apps;
 pub mod gateways;
 pub mod jobs;
 pub mod masters;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, gateways, jobs, masters, networks, offers, services, sessions, usage};
+use crate::{agents, apps, gateways, jobs, masters, networks, offers, services, sessions, usage};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -133,4 +133,14 @@ fn bodies_of_jobs_are_as_described() {
     check::<jobs::JobStatus>("batch", "/components/schemas/Job/properties/status");
     check::<jobs::Runs>("batch", &answer("get", "/v1/batch/jobs/{job}/runs"));
     check::<jobs::Run>("batch", &answer("get", "/v1/batch/runs/{run}"));
+}
+
+#[test]
+fn bodies_of_apps_are_as_described() {
+    check::<apps::Statuses>("marathon", &answer("get", "/v2/statuses"));
+    check::<apps::Revisions>("marathon", &answer("get", "/v2/revisions/{app}"));
+    check::<apps::Rollback>("marathon", &answer("get", "/v2/rollbacks/{app}"));
+    check::<apps::Relocations>("marathon", &answer("get", "/v2/relocations"));
+    check::<apps::Orphans>("marathon", &answer("get", "/v2/orphans"));
+    check::<apps::Orphan>("marathon", &answer("post", "/v2/orphans/adopt"));
 }

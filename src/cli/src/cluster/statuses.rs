@@ -1,11 +1,12 @@
 //! The state of apps, pods and groups. Marathon derives it, for its pages and for us.
 
+use meros_api::apps;
 use meros_draft::json::{items, text};
 use meros_proto::labels::GLOBAL;
 use meros_sdk::http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::deployment::updated;
 use crate::client::api::Api;
@@ -27,7 +28,7 @@ pub(crate) const STATES: [&str; 11] = [
     "suspended",
 ];
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Kind {
     #[default]
@@ -36,9 +37,9 @@ pub(crate) enum Kind {
     Group,
 }
 
-/// One of `/v2/statuses`.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+/// One of `/v2/statuses` as `--json` prints it: also with the fields that Marathon leaves out.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Status {
     pub(crate) id: String,
     pub(crate) kind: Kind,
@@ -70,9 +71,35 @@ pub(crate) struct Status {
     pub(crate) waits_for_volume: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct Answer {
-    statuses: Vec<Status>,
+impl From<apps::Status> for Status {
+    fn from(it: apps::Status) -> Self {
+        let kind = [Kind::Pod, Kind::Group].into_iter().find(|kind| kind.name() == it.kind);
+        Self {
+            kind: kind.unwrap_or_default(),
+            id: it.id,
+            state: it.state,
+            wanted: it.wanted,
+            running: it.running,
+            up: it.up,
+            restarts: it.restarts,
+            version: it.version.unwrap_or_default(),
+            changed_at: it.changed_at.unwrap_or_default(),
+            global: it.global.unwrap_or_default(),
+            cpus: it.cpus.unwrap_or_default(),
+            mem: it.mem.unwrap_or_default(),
+            runs: it.runs.unwrap_or_default(),
+            role: it.role.unwrap_or_default(),
+            labels: json!(it.labels),
+            deployments: json!(it.deployments),
+            last_restart: json!(it.last_restart),
+            progress: it.progress,
+            last_task_failure: it.last_task_failure,
+            autoscale: it.autoscale,
+            route_notes: it.route_notes,
+            rolled_back: it.rolled_back,
+            waits_for_volume: it.waits_for_volume,
+        }
+    }
 }
 
 impl Status {
@@ -83,12 +110,15 @@ impl Status {
         label: &str,
     ) -> Result<Vec<Self>, Failure> {
         let [own, selector] = [id, label].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC));
-        match marathon.get::<Answer>(&format!("/v2/statuses?id={own}&label={selector}")).await {
+        match marathon
+            .get::<apps::Statuses>(&format!("/v2/statuses?id={own}&label={selector}"))
+            .await
+        {
             Err(failure) if failure.has_status(StatusCode::NOT_FOUND) && label.is_empty() => {}
             Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
                 return Err(Failure::new("--label needs a Marathon of Meros 0.3.0 or later"));
             }
-            answer => return answer.map(|it| it.statuses),
+            answer => return answer.map(|it| it.statuses.into_iter().map(Self::from).collect()),
         }
         let embeds = ["groups", "pods", "apps", "apps.counts", "apps.deployments"];
         let path = format!("/v2/groups?embed=group.{}", embeds.join("&embed=group."));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_api::apps::Orphans;
 use meros_draft::json::{items, text};
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -159,17 +160,17 @@ async fn all(cluster: &Cluster) -> Result<Vec<Orphan>, Failure> {
     );
     let mut orphans = Vec::new();
     for some in ids.chunks(ASKED_AT_ONCE) {
-        let answer = marathon.get::<Value>(&format!("/v2/orphans?{}", some.join("&"))).await;
+        let answer = marathon.get::<Orphans>(&format!("/v2/orphans?{}", some.join("&"))).await;
         let answer = answer.map_err(|failure| match failure.has_status(StatusCode::NOT_FOUND) {
             true => failure.hint("this needs a Marathon of Meros 0.3.0 or later"),
             false => failure,
         })?;
-        orphans.extend(items(&answer["orphans"]).filter_map(|it| {
-            Some(Orphan {
-                app: text(&it["appId"]).to_owned(),
-                ..reserved.remove(text(&it["instance"]))?
-            })
-        }));
+        orphans.extend(
+            answer
+                .orphans
+                .into_iter()
+                .filter_map(|it| Some(Orphan { app: it.app_id, ..reserved.remove(&it.instance)? })),
+        );
     }
     Ok(orphans)
 }

@@ -1,5 +1,6 @@
 //! `meros app history` and `meros app rollback`: the revisions of an app or a pod.
 
+use meros_api::apps::{Revisions, Rollback};
 use meros_draft::json::{items, text};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -39,21 +40,21 @@ impl Flags {
 }
 
 pub(super) async fn history(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
-    let history: Value = marathon.get(&path_in("revisions", id)).await.map_err(too_old)?;
+    let history: Revisions = marathon.get(&path_in("revisions", id)).await.map_err(too_old)?;
     if format.is_data() {
-        format.print(&history["revisions"]);
+        format.print(&json!(history.revisions));
         return Ok(());
     }
     let mut table = Table::new(&["REVISION", "CREATED", "STATE", "CHANGES"]);
-    for it in items(&history["revisions"]).rev() {
-        let mut changes = it["diff"].as_str().map(summary).unwrap_or_default();
+    for it in history.revisions.iter().rev() {
+        let mut changes = it.diff.as_deref().map(summary).unwrap_or_default();
         if let Some((end, _)) =
             changes.char_indices().nth(SUMMARY_WIDTH).filter(|_| !format.is_wide())
         {
             changes.replace_range(end.., "…");
         }
-        let (created, state) = (format.time(text(&it["createdAt"])), text(&it["state"]).to_owned());
-        table.row(vec![it["revision"].to_string(), created, state, changes]);
+        let (created, state) = (format.time(it.created_at.as_str()), it.state.clone());
+        table.row(vec![it.revision.to_string(), created, state, changes]);
     }
     table.print("no revisions are kept");
     Ok(())
@@ -73,7 +74,7 @@ pub(super) async fn run(
     let path = |to: Option<String>| {
         path_in("rollbacks", &id) + &to.map_or(String::new(), |to| format!("?to={to}"))
     };
-    let preview: Value =
+    let preview: Rollback =
         match marathon.get(&path(to.clone())).await {
             Ok(preview) => preview,
             Err(failure) => {
@@ -90,15 +91,15 @@ pub(super) async fn run(
             }
         };
     if !change.format.is_data() {
-        outln!("{id} goes back to revision {} ({})", preview["revision"], text(&preview["state"]));
-        apply::print(&[json!({"action": "update", "id": id, "diff": preview["diff"]})], dry_run);
+        outln!("{id} goes back to revision {} ({})", preview.revision, preview.state);
+        apply::print(&[json!({"action": "update", "id": id, "diff": preview.diff})], dry_run);
     } else if dry_run {
-        change.format.print(&preview);
+        change.format.print(&json!(preview));
     }
     if dry_run {
         return Ok(());
     }
-    let path = path(Some(preview["revision"].to_string()));
+    let path = path(Some(preview.revision.to_string()));
     change.make(ChangeRequest { path, ..ChangeRequest::for_app(Method::POST, &id, None) }).await
 }
 

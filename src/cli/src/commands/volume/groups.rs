@@ -2,27 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use meros_api::apps::{Relocation, Relocations};
 use meros_objects::Object;
 use meros_objects::kinds::volume::Volume;
-use serde::Deserialize;
 
 use crate::client::api::Api;
 use crate::client::session::encoded;
 use crate::cluster::agents::Agent;
 use crate::output::numbers::number;
-
-/// Marathon's instances of one app that have the same volumes.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct Relocation {
-    pub(super) app_id: String,
-    namespace: String,
-    volumes: Vec<String>,
-    instances: u32,
-    cpus: f64,
-    mem: f64,
-    agents: BTreeSet<String>,
-}
 
 #[derive(Debug, Default)]
 pub(super) struct Group {
@@ -41,14 +28,10 @@ pub(super) fn is_movable_from(volume: &Object, agent: &str) -> bool {
 
 /// Divides those of `volumes` that can leave the agent.
 pub(super) async fn on_agent(marathon: &str, agent: &str, volumes: &[Object]) -> Vec<Group> {
-    #[derive(Default, Deserialize)]
-    struct Answer {
-        relocations: Vec<Relocation>,
-    }
     let path = format!("/v2/relocations?agent={}", encoded(agent));
     let answer = Api::marathon(marathon).get(&path).await.unwrap_or_else(|failure| {
         errln!("warning: the apps' constraints and resources aren't checked: {}", failure.what());
-        Answer::default()
+        Relocations::default()
     });
     let volumes = || volumes.iter().filter(|it| is_movable_from(it, agent));
     let mut groups = Vec::from_iter(volumes().map(|it| Group {

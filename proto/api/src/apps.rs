@@ -1,0 +1,138 @@
+//! The routes below `/v2` that only our Marathon has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Statuses {
+    pub statuses: Vec<Status>,
+}
+
+/// Of an app, a pod or a group. A group has the fields up to `changed_at`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Status {
+    pub id: String,
+    pub kind: String,
+    pub state: String,
+    pub wanted: u64,
+    pub running: u64,
+    pub up: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restarts: Option<u64>,
+    pub version: Option<String>,
+    pub changed_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub global: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpus: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mem: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runs: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labels: Option<BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deployments: Option<Vec<DeploymentId>>,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub progress: Value,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub autoscale: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub route_notes: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for_volume: Option<String>,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub last_task_failure: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_restart: Option<Restart>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct DeploymentId {
+    pub id: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Restart {
+    pub task_id: String,
+    pub at: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Revisions {
+    pub id: String,
+    pub revisions: Vec<Revision>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Revision {
+    pub revision: u64,
+    pub state: String,
+    pub created_at: String,
+    pub version: String,
+    pub diff: Option<String>,
+}
+
+/// What a rollback would change.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Rollback {
+    pub id: String,
+    pub revision: u64,
+    pub state: String,
+    pub diff: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Relocations {
+    pub relocations: Vec<Relocation>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Relocation {
+    pub app_id: String,
+    pub namespace: String,
+    pub volumes: Vec<String>,
+    pub instances: u32,
+    pub cpus: f64,
+    pub mem: f64,
+    pub agents: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Orphans {
+    pub orphans: Vec<Orphan>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Orphan {
+    pub instance: String,
+    pub app_id: String,
+}
