@@ -46,7 +46,7 @@ paths:
     get:
       operationId: followPulls
       summary: An event at once and after each change, with the current pulls of these images
-      description: 'Its data is `{"pulls": [...]}`, each with image, bytes, bytes_downloaded, layers, layers_unpacked and retry.'
+      description: Its data is a PullEvent.
       parameters:
       - {name: images, in: query, required: true, schema: {type: string}, description: 'Names of images, separated by commas'}
       responses:
@@ -162,3 +162,18 @@ components:
     Error:
       description: The request was refused or failed
       content: {text/plain: {}}
+  schemas:
+    PullEvent:
+      type: object
+      properties:
+        pulls:
+          type: array
+          items:
+            type: object
+            properties:
+              image: {type: string}
+              layers: {type: integer, description: 0 until the manifest is read}
+              layers_unpacked: {type: integer}
+              bytes: {type: integer, description: 'The compressed size, as far as it is known'}
+              bytes_downloaded: {type: integer}
+              retry: {type: [string, 'null'], description: Why a request will be repeated}

@@ -232,6 +232,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "meros-master-backup",
         &[
             "meros-access",
+            "meros-api",
             "meros-master-core",
             "meros-master-secrets",
             "meros-master-term",
@@ -340,6 +341,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-agent-core",
             "meros-agent-services",
             "meros-agent-storage",
+            "meros-api",
             "meros-archive",
             "meros-csi",
             "meros-images",

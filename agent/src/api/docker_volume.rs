@@ -8,6 +8,7 @@ use std::path::Path;
 
 use http::{Method, StatusCode};
 use meros_agent_storage::volumes::granted_namespace;
+use meros_api::hosts::DockerVolume;
 use meros_images::Digest;
 use meros_plugin_api::authz::{Action, Object};
 use meros_runtime::http::media;
@@ -34,7 +35,10 @@ impl Api {
         match request.method {
             Method::GET => {
                 let found = volumes.find_in_docker(name).await.map_err(failed)?;
-                Ok(Answer::json(&json!({"data": found.map(|it| self.identify(&it))}), None))
+                Ok(Answer::json(
+                    &json!(DockerVolume { data: found.map(|it| self.identify(&it)) }),
+                    None,
+                ))
             }
             Method::POST => {
                 let grant = grant.filter(|_| granted_namespace(&reference) == Some(NAMESPACE));

@@ -9,11 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::select_all;
 use http::{Method, StatusCode};
+use meros_api::hosts::{Pull, PullEvent};
 use meros_images::ImageName;
 use meros_plugin_api::authz::{Action, Object};
 use meros_plugin_api::pulls::{Progress, Pulls};
 use meros_runtime::http::media;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::answer::{invalid, lacks};
@@ -85,8 +86,9 @@ async fn report(
             pulls.extend(source.borrow_and_update().values().filter(is_wanted).map(describe));
         }
         if last.as_ref() != Some(&pulls) {
-            events.send(format!("data: {}\n\n", json!({"pulls": pulls})).into()).await.ok()?;
-            last = Some(pulls);
+            let event = PullEvent { pulls };
+            events.send(format!("data: {}\n\n", json!(event)).into()).await.ok()?;
+            last = Some(event.pulls);
         }
         // A simulated agent has none.
         sources.first()?;
@@ -95,13 +97,13 @@ async fn report(
     }
 }
 
-fn describe(pull: &Progress) -> Value {
-    json!({
-        "image": pull.image,
-        "layers": pull.layers,
-        "layers_unpacked": pull.layers_unpacked,
-        "bytes": pull.bytes,
-        "bytes_downloaded": pull.bytes_downloaded,
-        "retry": pull.retry,
-    })
+fn describe(pull: &Progress) -> Pull {
+    Pull {
+        image: pull.image.clone(),
+        layers: pull.layers,
+        layers_unpacked: pull.layers_unpacked,
+        bytes: pull.bytes,
+        bytes_downloaded: pull.bytes_downloaded,
+        retry: pull.retry.clone(),
+    }
 }

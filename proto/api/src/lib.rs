@@ -9,7 +9,9 @@
 
 pub mod agents;
 pub mod apps;
+pub mod backups;
 pub mod gateways;
+pub mod hosts;
 pub mod jobs;
 pub mod masters;
 pub mod networks;

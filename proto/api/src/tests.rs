@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
-use crate::{agents, apps, gateways, jobs, masters, networks, offers, services, sessions, usage};
+use crate::{
+    agents, apps, backups, gateways, hosts, jobs, masters, networks, offers, services, sessions,
+    usage,
+};
 
 fn description(role: &str) -> Value {
     let text = match role {
@@ -143,4 +146,17 @@ fn bodies_of_apps_are_as_described() {
     check::<apps::Relocations>("marathon", &answer("get", "/v2/relocations"));
     check::<apps::Orphans>("marathon", &answer("get", "/v2/orphans"));
     check::<apps::Orphan>("marathon", &answer("post", "/v2/orphans/adopt"));
+}
+
+#[test]
+fn bodies_of_backups_are_as_described() {
+    check::<Vec<backups::ListedSnapshot>>("master", &answer("get", "/backups/snapshots"));
+    check::<backups::Wish>("master", &request("post", "/backups/restore"));
+    check::<backups::Restored>("master", &answer("post", "/backups/restore"));
+}
+
+#[test]
+fn bodies_of_hosts_are_as_described() {
+    check::<hosts::PullEvent>("agent", "/components/schemas/PullEvent");
+    check::<hosts::DockerVolume>("agent", &answer("get", "/docker-volume"));
 }

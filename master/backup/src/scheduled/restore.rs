@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_api::backups::{AgentName, Restored, Wish};
 use meros_master_term::Term;
 use meros_master_term::objects::ObjectError::{self, Conflict};
 use meros_master_term::objects::{Objects, Transaction};
@@ -14,7 +15,6 @@ use meros_objects::kinds::backup::Backup;
 use meros_objects::kinds::volume::{Home, Status, Volume};
 use meros_objects::{Key, Object, Spec};
 use meros_restic::{Found, History, Repository, Snapshot, Work};
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
@@ -26,23 +26,6 @@ use super::routes::describe;
 const RELEASE_WAIT: Duration = Duration::from_secs(10);
 /// How long an agent keeps the data that a restore has replaced.
 const REPLACED_KEPT: Duration = Duration::from_hours(24);
-
-/// The body of the request.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Wish {
-    /// Its name in the backup.
-    pub(super) volume: String,
-    /// Another name for the result.
-    pub(super) to: Option<String>,
-    /// The beginning of an id. The default is the latest.
-    snapshot: Option<String>,
-    /// An id or host name.
-    agent: Option<String>,
-    /// The volume may have had data.
-    #[serde(default)]
-    replace: bool,
-}
 
 /// The caller may change the volume `key`.
 pub(super) async fn restore(
@@ -63,8 +46,9 @@ pub(super) async fn restore(
     let volume = (key.namespace.clone(), key.name.clone());
     let work = Work::Restore { snapshot: snapshot.id.clone(), volume, id: id.clone() };
     let () = agents::order(term, &agent, repository, work).await.map_err(Conflict)?;
-    let snapshot = describe(std::slice::from_ref(snapshot))[0].take();
-    let answer = json!({"snapshot": snapshot, "agent": {"id": home.id, "hostname": home.hostname}});
+    let snapshot = describe(std::slice::from_ref(snapshot)).remove(0);
+    let agent = AgentName { id: home.id.clone(), hostname: home.hostname.clone() };
+    let answer = json!(Restored { snapshot, agent });
     // A task of its own, so that a client that leaves doesn't leave the copy behind.
     let ending = tokio::spawn(async move {
         let switched =

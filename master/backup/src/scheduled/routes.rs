@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use http::Method;
 use meros_access::not_authorized;
+use meros_api::backups::{ListedSnapshot, Wish};
 use meros_master_term::Term;
 use meros_master_term::objects::ObjectError::{self, Conflict, Invalid};
 use meros_master_term::objects::Objects;
@@ -17,7 +18,7 @@ use meros_restic::{Found, History, Snapshot, Work};
 use serde_json::{Value, json};
 use warp::reply::Response;
 
-use super::restore::{Wish, restore};
+use super::restore::restore;
 use super::schedule::Task;
 use super::{Backups, agents, repository};
 
@@ -69,7 +70,7 @@ async fn carry_out(
     let _turn = backups.turns.take(&key.namespace).await;
     if path == SNAPSHOTS {
         let all = snapshots(term, &key, &backup, repository, request.query.filled("agent")).await;
-        return Ok(describe(&all.map_err(Conflict)?));
+        return Ok(json!(describe(&all.map_err(Conflict)?)));
     }
     if key.namespace.is_empty() {
         return Err(Invalid("`meros init --restore` restores a cluster".to_owned()).into());
@@ -145,13 +146,19 @@ async fn until_ended(
 }
 
 /// The snapshots as users see them.
-pub(super) fn describe(all: &[Snapshot]) -> Value {
+pub(super) fn describe(all: &[Snapshot]) -> Vec<ListedSnapshot> {
     let volumes = BTreeSet::from_iter(all.iter().map(|it| it.volume.as_str()));
     let notes =
         BTreeMap::from_iter(volumes.into_iter().flat_map(|it| History::of(it, all).notes()));
     let describe = |snapshot: &Snapshot| {
         let (Snapshot { id, time, volume, .. }, bytes) = (snapshot, snapshot.bytes());
-        json!({"id": id, "time": time, "volume": volume, "bytes": bytes, "note": notes.get(id)})
+        ListedSnapshot {
+            id: id.clone(),
+            time: time.clone(),
+            volume: volume.clone(),
+            bytes,
+            note: notes.get(id).cloned(),
+        }
     };
     all.iter().map(describe).collect()
 }

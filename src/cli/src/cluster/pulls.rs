@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, LocalBoxStream, SelectAll, StreamExt};
-use meros_draft::json::{items, text};
+use meros_api::hosts::{Pull, PullEvent};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
 
 use super::agents::Agents;
 use crate::client::api::Api;
@@ -26,7 +25,7 @@ pub(crate) struct Pulls {
     /// Agents' ids, with the images that were asked for.
     followed: BTreeSet<(String, String)>,
     /// The agents' events, with their host names.
-    events: SelectAll<LocalBoxStream<'static, (String, Value)>>,
+    events: SelectAll<LocalBoxStream<'static, (String, PullEvent)>>,
     /// The last line of each host and image.
     shown: BTreeMap<(String, String), Shown>,
 }
@@ -58,7 +57,7 @@ impl Pulls {
         let read = |opened| {
             stream::unfold(opened, async |opened: Option<(String, Events)>| {
                 let (host, mut events) = opened?;
-                let event = events.next().await.ok()??;
+                let event = next_event(&mut events).await?;
                 Some(((host.clone(), event), Some((host, events))))
             })
         };
@@ -82,8 +81,7 @@ impl Pulls {
                 done = &mut work => return done,
                 Some(next) = self.events.next() => next,
             };
-            let lines =
-                items(&event["pulls"]).filter_map(|it| self.line(&host, it, Instant::now()));
+            let lines = event.pulls.iter().filter_map(|it| self.line(&host, it, Instant::now()));
             lines.for_each(|line| print(&escape(&line)));
         }
     }
@@ -98,24 +96,24 @@ impl Pulls {
         let first_event = async |agent: &str| {
             let (host, mut events) =
                 open(master.to_owned(), agent.to_owned(), images.clone(), Duration::ZERO).await?;
-            Some((host, events.next().await.ok()??))
+            Some((host, next_event(&mut events).await?))
         };
         let asked = agents.into_iter().take(if images.is_empty() { 0 } else { AGENTS_MAX });
         let answers =
             join_all(asked.map(|it| tokio::time::timeout(QUIET_MAX, first_event(it)))).await;
         let mut lines = Vec::new();
         for (host, event) in answers.into_iter().flatten().flatten() {
-            lines.extend(items(&event["pulls"]).map(|pull| {
+            lines.extend(event.pulls.iter().map(|pull| {
                 let progress =
                     describe(pull).map_or("waiting for the registry".to_owned(), |it| it.0);
-                format!("pulling {} on {host}: {progress}", text(&pull["image"]))
+                format!("pulling {} on {host}: {progress}", pull.image.as_str())
             }));
         }
         lines
     }
 
-    fn line(&mut self, host: &str, pull: &Value, now: Instant) -> Option<String> {
-        let (image, (line, stage)) = (text(&pull["image"]), describe(pull)?);
+    fn line(&mut self, host: &str, pull: &Pull, now: Instant) -> Option<String> {
+        let (image, (line, stage)) = (pull.image.as_str(), describe(pull)?);
         let key = (host.to_owned(), image.to_owned());
         let is_known = |last: &Shown| {
             last.line == line || (last.stage == stage && now.duration_since(last.at) < QUIET_MAX)
@@ -149,13 +147,15 @@ async fn open(
     Some((agent.hostname.clone(), Events::new(stream)))
 }
 
+async fn next_event(events: &mut Events) -> Option<PullEvent> {
+    serde_json::from_value(events.next().await.ok()??).ok()
+}
+
 /// A line and its stage. `None`: there is nothing to say yet.
-fn describe(pull: &Value) -> Option<(String, String)> {
-    let [layers, unpacked, bytes, downloaded] =
-        ["layers", "layers_unpacked", "bytes", "bytes_downloaded"]
-            .map(|key| pull[key].as_u64().unwrap_or(0));
+fn describe(pull: &Pull) -> Option<(String, String)> {
+    let Pull { layers, layers_unpacked: unpacked, bytes, bytes_downloaded: downloaded, .. } = *pull;
     let megabytes = |bytes| bytes as f64 / 1e6;
-    let line = match pull["retry"].as_str() {
+    let line = match &pull.retry {
         Some(why) => format!("trying again: {why}"),
         None if downloaded < bytes => {
             let line =
@@ -170,7 +170,6 @@ fn describe(pull: &Value) -> Option<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
@@ -186,16 +185,20 @@ mod tests {
             (20, 6, 0, Some("429"), ""),
             (21, 50, 1, None, "1 of 2 layers unpacked"),
         ] {
-            let pull = json!({
-                "image": "a:1", "layers": 2, "layers_unpacked": unpacked, "retry": retry,
-                "bytes": 50_000_000, "bytes_downloaded": megabytes * 1_000_000,
-            });
+            let pull = Pull {
+                image: "a:1".to_owned(),
+                layers: 2,
+                layers_unpacked: unpacked,
+                retry: retry.map(str::to_owned),
+                bytes: 50_000_000,
+                bytes_downloaded: megabytes * 1_000_000,
+            };
             let line = pulls.line("node", &pull, began + Duration::from_secs(seconds));
             assert_eq!(
                 line.unwrap_or_default().trim_start_matches("pulling  a:1 on node: "),
                 expected
             );
         }
-        assert_eq!(pulls.line("node", &json!({"image": "b", "layers": 0}), began), None);
+        assert_eq!(pulls.line("node", &Pull::default(), began), None);
     }
 }

@@ -5,10 +5,11 @@ pub(super) mod list;
 mod settings;
 mod snapshots;
 
+use meros_api::backups::{Restored, Wish};
 use meros_draft::json::text;
 use meros_objects::kinds::backup::{Backup, ClusterBackup, Status};
 use meros_objects::{Object, Spec};
-use meros_sdk::http::Method;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use self::settings::Settings;
@@ -115,17 +116,22 @@ impl Named {
 
     /// Starts a run or a verification, and returns the status after it.
     async fn start(&self, route: &str, label: &str) -> Result<Status, Failure> {
-        let status = with_progress(label, self.call(route, Some(json!({})))).await?;
-        serde_json::from_value(status).map_err(|it| Failure::new(it.to_string()))
+        with_progress(label, self.call(route, Some(json!({})))).await
     }
 
     /// `route` may end with parameters. With a body it is a POST.
-    async fn call(&self, route: &str, body: Option<Value>) -> Result<Value, Failure> {
+    async fn call<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        body: Option<Value>,
+    ) -> Result<T, Failure> {
         let (name, namespace) = (encoded(&self.name), encoded(self.place.namespace()));
         let path = format!("{route}name={name}&namespace={namespace}&cluster={}", self.of_cluster);
-        let method = if body.is_some() { Method::POST } else { Method::GET };
         let master = Api::master(&self.place.cluster.master).without_timeout();
-        master.call(method, &path, body.as_ref()).await
+        match body {
+            Some(body) => master.post(&path, Some(&body)).await,
+            None => master.get(&path).await,
+        }
     }
 }
 
@@ -205,15 +211,16 @@ async fn verify(backup: &Named) -> Result<(), Failure> {
 
 async fn restore(flags: Restore) -> Result<(), Failure> {
     let Restore { backup, volume, snapshot, to, replace, agent } = flags;
-    let wish = json!({"volume": volume, "snapshot": snapshot, "to": to, "replace": replace, "agent": agent});
-    let done = with_progress("restoring", backup.call("/backups/restore?", Some(wish))).await?;
-    let (id, time) = (text(&done["snapshot"]["id"]), minute(text(&done["snapshot"]["time"])));
-    let (name, host) = (to.unwrap_or(volume), text(&done["agent"]["hostname"]));
+    let name = to.as_ref().unwrap_or(&volume).clone();
+    let wish = json!(Wish { volume, to, snapshot, agent, replace });
+    let Restored { snapshot, agent } =
+        with_progress("restoring", backup.call("/backups/restore?", Some(wish))).await?;
+    let (id, time, host) = (&snapshot.id, minute(&snapshot.time), agent.hostname);
     outln!(
         "{}",
         escape(&format!("volume {name} is restored on {host}, from snapshot {id:.8} of {time}"))
     );
-    if let Some(note) = done["snapshot"]["note"].as_str() {
+    if let Some(note) = &snapshot.note {
         errln!("warning: snapshot {:.8}: {}", escape(id), escape(note));
     }
     Ok(())

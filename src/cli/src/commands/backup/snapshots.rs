@@ -1,6 +1,6 @@
 //! `meros backup snapshots`: what a repository has, and what retention has deleted last.
 
-use meros_draft::json::{items, text};
+use meros_api::backups::ListedSnapshot;
 use meros_objects::kinds::backup::Deletion;
 
 use super::list::size;
@@ -17,17 +17,15 @@ pub(super) async fn print(
     format: Format,
 ) -> Result<(), Failure> {
     let route = format!("/backups/snapshots?agent={}&", encoded(&agent.unwrap_or_default()));
-    let all = backup.call(&route, None).await?;
+    let all: Vec<ListedSnapshot> = backup.call(&route, None).await?;
     if format.is_data() {
-        format.print(&all);
+        format.print(&serde_json::json!(all));
         return Ok(());
     }
     let mut table = Table::new(&["SNAPSHOT", "OF", "TIME", "SIZE", "NOTE"]);
-    for snapshot in items(&all) {
-        let [id, volume, time, note] =
-            ["id", "volume", "time", "note"].map(|key| text(&snapshot[key]));
-        let size = snapshot["bytes"].as_u64().map(size).unwrap_or_default();
-        table.row(vec![format!("{id:.8}"), volume.into(), minute(time), size, note.into()]);
+    for ListedSnapshot { id, time, volume, bytes, note } in all {
+        let (size, note) = (bytes.map(size).unwrap_or_default(), note.unwrap_or_default());
+        table.row(vec![format!("{id:.8}"), volume, minute(&time), size, note]);
     }
     table.print("no snapshots");
     for (volume, deletion) in backup.objects().get(&backup.name).await?.backup_status().deleted {

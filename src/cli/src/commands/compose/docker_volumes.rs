@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use meros_api::hosts::DockerVolume;
 use meros_compose::Stack;
 use meros_draft::json::{items, text};
 use meros_objects::kinds::volume::Volume;
@@ -158,15 +159,15 @@ async fn ask(agent: &Agent, names: &BTreeSet<String>) -> Result<Vec<(String, Str
     }
     let (api, mut found) = (agent.api(), Vec::new());
     for name in names {
-        let answer: Value = match tokio::time::timeout(ANSWER_WAIT_MAX, api.get(&path(name))).await
-        {
-            Ok(Err(failure)) if failure.has_status(StatusCode::NOT_FOUND) => {
-                return Err(Failure::new("it is older than release 0.3.0"));
-            }
-            Ok(answer) => answer?,
-            Err(_) => return Err(Failure::new("it doesn't answer")),
-        };
-        found.extend(answer["data"].as_str().map(|it| (name.clone(), it.to_owned())));
+        let answer: DockerVolume =
+            match tokio::time::timeout(ANSWER_WAIT_MAX, api.get(&path(name))).await {
+                Ok(Err(failure)) if failure.has_status(StatusCode::NOT_FOUND) => {
+                    return Err(Failure::new("it is older than release 0.3.0"));
+                }
+                Ok(answer) => answer?,
+                Err(_) => return Err(Failure::new("it doesn't answer")),
+            };
+        found.extend(answer.data.map(|it| (name.clone(), it)));
     }
     Ok(found)
 }
