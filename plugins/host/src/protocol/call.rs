@@ -6,11 +6,13 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use meros_proto::versions::MEROS_VERSION;
 use tokio::time::timeout;
-use tonic::transport::{Endpoint, Uri};
+use tonic::client::Grpc;
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
@@ -131,7 +133,13 @@ where
     Q: prost::Message + 'static,
     A: prost::Message + Default + 'static,
 {
-    let socket = socket.clone();
+    let mut client = connect(socket.clone()).await?;
+    let answer = client.unary(request, PathAndQuery::from_static(path), ProstCodec::default());
+    Ok(answer.await?.into_inner())
+}
+
+/// Boxed and not generic, so that the HTTP/2 client is compiled once.
+fn connect(socket: Socket) -> BoxFuture<'static, Result<Grpc<Channel>, Status>> {
     let connector = tower::service_fn(move |_: Uri| {
         let socket = socket.clone();
         async move { socket.connect().await.map(TokioIo::new) }
@@ -141,12 +149,13 @@ where
         status.set_source(Arc::new(error));
         status
     };
-    let endpoint = Endpoint::from_static("http://localhost");
-    let channel = endpoint.connect_with_connector(connector).await.map_err(broken)?;
-    let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-    client.ready().await.map_err(broken)?;
-    let answer = client.unary(request, PathAndQuery::from_static(path), ProstCodec::default());
-    Ok(answer.await?.into_inner())
+    Box::pin(async move {
+        let endpoint = Endpoint::from_static("http://localhost");
+        let channel = endpoint.connect_with_connector(connector).await.map_err(broken)?;
+        let mut client = Grpc::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        client.ready().await.map_err(broken)?;
+        Ok(client)
+    })
 }
 
 /// A plugin's error as one line.
