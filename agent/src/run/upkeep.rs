@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::sandbox::{gc, logs};
 use meros_agent_storage::limits::{DiskWatch, Limits, Places, watch_pressure};
@@ -24,7 +25,8 @@ impl Upkeep {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.tasks.push((name, tokio::spawn(task(self.done.clone()))));
+        // Boxed, so that the runtime's code for a task is compiled once.
+        self.tasks.push((name, tokio::spawn(task(self.done.clone()).boxed())));
     }
 
     /// For a task that may be dropped at any point.

@@ -14,11 +14,12 @@ pub async fn run_at_low_priority<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let (done, result) = oneshot::channel();
-    let working = move || {
+    // Boxed, so that the code that starts a thread is compiled once.
+    let working: Box<dyn FnOnce() + Send> = Box::new(move || {
         lower_priority();
         // The client may have disconnected.
         let _ = done.send(work());
-    };
+    });
     thread::Builder::new().name("master-aside".to_owned()).spawn(working).ok()?;
     result.await.ok()
 }
