@@ -18,11 +18,11 @@ use meros_proto::ids::ContainerId;
 use meros_proto::v1::agent::call::LaunchContainer;
 use meros_proto::v1::agent::response::WaitContainer;
 use meros_proto::v1::{TaskState, task_status::Reason};
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_runtime::sync::lock;
 use meros_runtime::whole_file;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{SetOnce, oneshot};
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -82,7 +82,7 @@ impl ApiContainers {
             Arc::new(Self { directory, containerizer, fetches, all: Mutex::new(all.clone()) });
         for (id, container) in all {
             let live = containers.containerizer.get(&id);
-            tokio::spawn(Arc::clone(&containers).follow(id, container, live));
+            spawn(Arc::clone(&containers).follow(id, container, live));
         }
         containers
     }
@@ -121,7 +121,7 @@ impl ApiContainers {
             all => all.insert(id.clone(), Arc::clone(&container)),
         };
         let (containers, (answer, answered)) = (Arc::clone(self), oneshot::channel());
-        tokio::spawn(async move {
+        spawn(async move {
             let started = containers.start(&container, spec).await;
             if let Err(message) = &started {
                 let _ = container.end.set(termination(&Err(message.clone())));

@@ -6,6 +6,7 @@ use meros_agent_base::host::{self, Host};
 use meros_runtime::clock::Clock;
 use meros_runtime::host_name::reachable_address;
 use meros_runtime::logging;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::work_dir::WorkDir;
 
 use crate::config::Config;
@@ -23,7 +24,7 @@ pub(crate) async fn host(
 ) -> Result<Host, RunError> {
     let total = config.total_of(&resources::detect(work_dir.path()))?;
     let (ip, masters) = (bound.ip(), config.masters.clone());
-    let reachable = tokio::task::spawn_blocking(move || reachable_address(ip, &masters));
+    let reachable = spawn_blocking(move || reachable_address(ip, &masters));
     let ip = config.advertise_ip.unwrap_or(reachable.await.unwrap_or(bound.ip()));
     let port = config.advertise_port.unwrap_or(bound.port());
     Ok(Host {

@@ -20,6 +20,7 @@ use meros_proto::ids::ContainerId;
 use meros_proto::v1::container_info::Type;
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{link, v1};
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use meros_secrets::places::{self, Place};
 use meros_secrets::split_grant;
@@ -99,7 +100,7 @@ impl FetchAhead {
         }
         under_way.insert(key.clone(), namespace);
         let own = Arc::clone(self);
-        tokio::spawn(self.done.clone().run_until_cancelled_owned(async move {
+        spawn(self.done.clone().run_until_cancelled_owned(async move {
             let result = tokio::time::timeout(DURATION_MAX, own.fetch(spec)).await;
             lock(&own.under_way).remove(&key);
             let too_long = |_| Err(format!("it took more than {} s", DURATION_MAX.as_secs()));

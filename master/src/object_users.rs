@@ -12,6 +12,7 @@ use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Spec};
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1;
+use meros_runtime::spawn::spawn_blocking;
 use meros_secrets::{places, split_grant};
 use tonic::Status;
 
@@ -64,7 +65,7 @@ async fn find_user(api: &Api, key: Key) -> Result<Option<String>, Status> {
             tasks.find(|it| !is_terminal(it.state) && names(it, &key) && is_in_namespace(it));
         user.map(|task| task.id.to_string())
     };
-    tokio::task::spawn_blocking(search).await.map_err(|it| Status::internal(it.to_string()))
+    spawn_blocking(search).await.map_err(|it| Status::internal(it.to_string()))
 }
 
 fn names(task: &Task, key: &Key) -> bool {

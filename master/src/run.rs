@@ -32,6 +32,7 @@ use meros_runtime::client::role::RoleClient;
 use meros_runtime::clock::Clock;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Bound, ListenError, Listener};
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_runtime::tls::Party;
 use meros_runtime::tls::accept::Security;
 use meros_runtime::tls::enrol::{self, JoinError};
@@ -209,7 +210,7 @@ async fn run_role(
     if config.guard.is_cluster() && !is_certified {
         return Err(GuardError::no_certificate().into());
     }
-    let renewing = AbortOnDropHandle::new(tokio::spawn(renewer.run(trust)));
+    let renewing = AbortOnDropHandle::new(spawn(renewer.run(trust)));
     let opening = store::open(work_dir, node.clone(), info, Limits::default());
     let opened = tokio::select! {
         biased;
@@ -241,7 +242,7 @@ async fn run_role(
         futures_util::future::join(Arc::clone(&tokens).run(), sso::remove_ended(objects.clone()))
     });
     let sign_on = SignOn::new(Arc::clone(&secrets), Arc::clone(&tokens), identities.clone());
-    let following = AbortOnDropHandle::new(tokio::spawn(async {
+    let following = AbortOnDropHandle::new(spawn(async {
         tokio::join!(following, OptionFuture::from(checking));
     }));
     let paused = meros_master_term::objects::pause_if_restored(&objects, work_dir.path()).await;
@@ -280,7 +281,7 @@ async fn run_role(
     let relay = services::follow_leader(endpoints.clone(), node.status(), identities.clone());
     let copies = meros_master_usage::follow_leader(work_dir.path(), &node);
     let serving_endpoints =
-        AbortOnDropHandle::new(tokio::spawn(async { tokio::join!(hub, relay, copies) }));
+        AbortOnDropHandle::new(spawn(async { tokio::join!(hub, relay, copies) }));
     let admission = Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints);
     let mut role = Role {
         config,
@@ -309,7 +310,7 @@ async fn run_role(
 
     let members = RaftService::new(role.node.clone(), store.node(), stop_serving.clone());
     let members = Arc::new(members);
-    let receiving = tokio::spawn(Arc::clone(&members).receive(accepted));
+    let receiving = spawn(Arc::clone(&members).receive(accepted));
     let masters = RaftLinkServer::from_arc(members);
     let masters = masters.max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX);
     let enrolments =
@@ -329,7 +330,7 @@ async fn run_role(
         security,
         stop_serving.clone(),
     );
-    let serving = tokio::spawn(serving);
+    let serving = spawn(serving);
     info!(address = %bound.address, "the master is up");
     on_ready(bound);
 
@@ -381,7 +382,7 @@ async fn run_role(
     receiving.await.expect("no message makes it panic");
     drop((role, store));
     // The server and the role held the last handles on the views, so the rendering thread ends now.
-    tokio::task::spawn_blocking(move || {
+    spawn_blocking(move || {
         thread.join().expect("the log's thread catches its panics");
         rendering.map(JoinHandle::join)
     })
@@ -435,7 +436,7 @@ impl Role {
         };
         let mut joining = std::pin::pin!(joining);
         let mut has_joined = false;
-        let _warning = AbortOnDropHandle::new(tokio::spawn(warn_without_leader(node.clone())));
+        let _warning = AbortOnDropHandle::new(spawn(warn_without_leader(node.clone())));
         loop {
             self.apply_status().await?;
             tokio::select! {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use meros_master_core::Input;
 use meros_runtime::inbox::{Inbox, Refused};
+use meros_runtime::spawn::spawn_blocking;
 use tracing::{info, warn};
 
 /// The polling interval, as in Mesos.
@@ -30,7 +31,7 @@ impl Whitelist {
     /// The core has ended.
     pub(crate) async fn read(&mut self) -> Result<(), Refused> {
         let path = self.path.clone();
-        let text = tokio::task::spawn_blocking(|| meros_runtime::text_file::read(path)).await;
+        let text = spawn_blocking(|| meros_runtime::text_file::read(path)).await;
         let hosts = match text.unwrap_or_else(|error| Err(error.into())) {
             Ok(text) => {
                 let lines =

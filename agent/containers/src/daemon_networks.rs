@@ -15,8 +15,8 @@ use meros_plugin_api::container_runtime::{
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_proto::v1::container_info::docker_info::Network;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
-use tokio::task::spawn_blocking;
 
 use crate::containerizer::{InitProgram, LaunchSpec, default_hostname, wish_of};
 use crate::names::add_resolver;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use meros_gateway_link::State;
 use meros_proxy::{Proxy, Scheme};
+use meros_runtime::spawn::spawn;
 use nix::sys::socket::SockaddrIn6;
 use tokio::net::TcpSocket;
 use tokio::sync::{Mutex, Notify, watch};
@@ -129,7 +130,7 @@ impl Port {
         let mut open = Vec::new();
         for socket in self.bind(inherited)? {
             let accepting = Arc::clone(proxy).accept(socket.try_clone()?, self.scheme)?;
-            open.push((socket, AbortOnDropHandle::new(tokio::spawn(accepting))));
+            open.push((socket, AbortOnDropHandle::new(spawn(accepting))));
         }
         self.open = open;
         Ok(())

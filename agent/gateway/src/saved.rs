@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use meros_gateway_link::Update;
 use meros_integrity::message;
 use meros_proxy::Proxy;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::whole_file;
 use prost::Message as _;
 use tokio::sync::{Mutex, Notify};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 

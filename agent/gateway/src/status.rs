@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use meros_runtime::http::browser::BrowserPolicy;
+use meros_runtime::spawn::spawn;
 use meros_runtime::{metrics, server};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -38,7 +39,7 @@ impl StatusPort {
         let service = tower::service_fn(move |request| {
             std::future::ready(Ok::<_, Infallible>(answer(&gateway, &request)))
         });
-        let serving = tokio::spawn(server::serve(listener, service, browsers, None, stop.clone()));
+        let serving = spawn(server::serve(listener, service, browsers, None, stop.clone()));
         Ok(Self { address, socket, stop: stop.drop_guard(), serving })
     }
 

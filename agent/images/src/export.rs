@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use meros_plugin_api::pulls::Pull;
+use meros_runtime::spawn::spawn_blocking;
 use serde_json::json;
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::Archive;

@@ -8,8 +8,8 @@ use std::sync::{Arc, Weak};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use meros_plugin_api::pulls::Pull;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::sync::{Mutex, OwnedMutexGuard};
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::Archive;

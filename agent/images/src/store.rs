@@ -13,10 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, WeakShared};
 use meros_proto::image_name::ImageName;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use meros_runtime::whole_file;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
-use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 use crate::credentials::Credentials;

@@ -16,9 +16,9 @@ use meros_agent_services::{MemberNames, PrivatePorts};
 use meros_proto::ids::ContainerId;
 use meros_runtime::follow::follow;
 use meros_runtime::inbox::Inbox;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 

@@ -6,6 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 
+use meros_runtime::spawn::spawn;
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use tokio::net::unix::pipe;
 use tokio::time::sleep;
@@ -53,7 +54,7 @@ impl Minimum {
 pub fn guard_conntrack() -> TableGuard {
     let watched = watch().inspect_err(|error| debug!(%error, "not watching conntrack's limits"));
     all().for_each(Minimum::raise);
-    TableGuard::of(watched.ok().map(|(events, files)| tokio::spawn(restore(events, files))))
+    TableGuard::of(watched.ok().map(|(events, files)| spawn(restore(events, files))))
 }
 
 fn all() -> impl Iterator<Item = &'static Minimum> {

@@ -10,13 +10,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
 
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_runtime::sync::lock;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket,
 };
 use serde_json::Value;
 use tokio::net::UdpSocket;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
@@ -136,8 +137,8 @@ impl Table {
         };
         let opening = self.opening.clone();
         let tasks = [
-            opening.and_then(|opening| Some(tokio::spawn(watch_firewalls(events()?, opening)))),
-            events().map(|events| tokio::spawn(self.watch(events, restore))),
+            opening.and_then(|opening| Some(spawn(watch_firewalls(events()?, opening)))),
+            events().map(|events| spawn(self.watch(events, restore))),
         ];
         TableGuard::of(tasks.into_iter().flatten())
     }

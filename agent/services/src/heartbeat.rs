@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use meros_proto::services::{FailedFrontend, Heartbeat, WatchRequest};
+use meros_runtime::spawn::spawn;
 use meros_services::liveness::HEARTBEAT_INTERVAL;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -29,7 +30,7 @@ impl Heartbeats {
     /// Sends them over a stream until the handle is dropped. A change is sent at once.
     pub(crate) fn send_over(&self, requests: mpsc::Sender<WatchRequest>) -> AbortOnDropHandle<()> {
         let mut current = self.0.subscribe();
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(spawn(async move {
             while let Ok(permit) = requests.reserve().await {
                 let heartbeats = vec![current.borrow_and_update().clone()];
                 permit.send(WatchRequest { heartbeats, ..WatchRequest::default() });

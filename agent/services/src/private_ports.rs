@@ -15,9 +15,9 @@ use ipnet::Ipv4Net;
 use meros_agent_network::order::PRIVATE_PORTS;
 use meros_agent_network::{Table, TableGuard, for_containers};
 use meros_proto::resources::{Range, Ranges};
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 

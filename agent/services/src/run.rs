@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use meros_agent_network::{TableGuard, guard_conntrack, guard_forwarding};
 use meros_proto::services::{Filter, Update};
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -118,7 +119,7 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
         (agent.resolver.private_ports().clone(), flags.no_dns && !balances);
     let following = private_ports.clone().follow_members(Arc::clone(&directory));
     let (failing, probed) = watch::channel(Backends::new());
-    tokio::spawn(stopping.clone().run_until_cancelled_owned(async move {
+    spawn(stopping.clone().run_until_cancelled_owned(async move {
         if is_idle {
             private_ports.until_any().await;
         }
@@ -131,7 +132,7 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
         let fallback = agent.resolver.fallback().clone();
         spawn_blocking(move || fallback.take_over()).await.ok()?;
     }
-    let applying = tokio::spawn(apply_all(applier, received, probed));
+    let applying = spawn(apply_all(applier, received, probed));
     Some(Services { stopping, applying, resolver: agent.resolver, heartbeats, guards })
 }
 

@@ -12,6 +12,7 @@ use meros_proto::v1::agent::response::{self, WaitContainer, get_containers};
 use meros_proto::v1::agent::{Call, Response, call};
 use meros_proto::wire;
 use meros_runtime::clock::Clock;
+use meros_runtime::spawn::spawn_blocking;
 use rustix::process::{Pid, Signal, kill_process};
 use tracing::info;
 
@@ -329,7 +330,7 @@ impl Api {
                 ..Default::default()
             })
         };
-        tokio::task::spawn_blocking(|| shown.into_keys().filter_map(describe).collect())
+        spawn_blocking(|| shown.into_keys().filter_map(describe).collect())
             .await
             .unwrap_or_default()
     }

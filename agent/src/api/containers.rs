@@ -27,6 +27,7 @@ use meros_proto::v1;
 use meros_proto::v1::agent::response::{GetContainers, get_containers};
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::clock::Clock;
+use meros_runtime::spawn::spawn_blocking;
 use serde_json::{Value, json};
 
 use super::model::executor_name;
@@ -87,7 +88,7 @@ impl Api {
         let reported = reported(&self.runtimes, &running).await;
         let (cgroups, sizes) = (self.cgroups.clone(), self.sizes.clone());
         let measured = move || measured(cgroups.as_deref(), &sizes, running, reported);
-        let measured = tokio::task::spawn_blocking(measured).await;
+        let measured = spawn_blocking(measured).await;
         // An error would be a panic, and reading doesn't panic.
         measured.unwrap_or_default()
     }

@@ -12,6 +12,7 @@ use meros_api::hosts::DockerVolume;
 use meros_images::Digest;
 use meros_plugin_api::authz::{Action, Object};
 use meros_runtime::http::media;
+use meros_runtime::spawn::spawn;
 use meros_volumes::Reference;
 use serde_json::json;
 
@@ -45,7 +46,7 @@ impl Api {
                 let grant =
                     grant.ok_or_else(|| invalid("Expecting a 'grant' of the namespace default"))?;
                 // A task of its own, so that a client that leaves interrupts no step.
-                let adopted = tokio::spawn(volumes.adopt(reference.name, grant.to_owned())).await;
+                let adopted = spawn(volumes.adopt(reference.name, grant.to_owned())).await;
                 adopted.unwrap_or_else(|panic| Err(panic.to_string())).map_err(failed)?;
                 Ok(Answer::empty(StatusCode::NO_CONTENT))
             }

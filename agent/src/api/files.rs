@@ -19,6 +19,7 @@ use meros_proto::ids::FrameworkId;
 use meros_runtime::files::requests::{FileQuery, followed_piece, listing, piece};
 use meros_runtime::files::{Files, FilesError, growth, normal, owner};
 use meros_runtime::logging;
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
@@ -58,7 +59,7 @@ impl Api {
                 };
             }
         };
-        tokio::spawn(request.stopping.clone().run_until_cancelled_owned(report));
+        spawn(request.stopping.clone().run_until_cancelled_owned(report));
         Ok(Answer::events("text/event-stream", events))
     }
 
@@ -133,7 +134,7 @@ impl Api {
             _ => self.sandbox(request, path).await?,
         };
         let path = path.to_owned();
-        match tokio::task::spawn_blocking(move || work(&files, &path)).await {
+        match spawn_blocking(move || work(&files, &path)).await {
             Ok(done) => done.map_err(|error| match error.answer() {
                 (status, text) if text.is_empty() => Answer::empty(status),
                 (status, text) => Answer::text(status, text),

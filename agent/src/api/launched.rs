@@ -7,6 +7,7 @@ use http::StatusCode;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::ids::ContainerId;
 use meros_runtime::files::{Files, normal};
+use meros_runtime::spawn::spawn_blocking;
 use serde_json::{Value, json};
 
 use super::answer::lacks;
@@ -52,9 +53,7 @@ impl Api {
                 "termination": container.end.get(),
             })
         };
-        tokio::task::spawn_blocking(|| shown.into_iter().map(describe).collect())
-            .await
-            .unwrap_or_default()
+        spawn_blocking(|| shown.into_iter().map(describe).collect()).await.unwrap_or_default()
     }
 
     /// The sandbox of the standalone container that a path leads into, if the caller may look into it. Those of nested

@@ -14,6 +14,7 @@ use meros_images::ImageName;
 use meros_plugin_api::authz::{Action, Object};
 use meros_plugin_api::pulls::{Progress, Pulls};
 use meros_runtime::http::media;
+use meros_runtime::spawn::spawn;
 use serde_json::json;
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -59,7 +60,7 @@ impl Api {
         let built_in = self.access.iter().map(|access| access.containerizer.pulls());
         let sources = built_in.chain(self.runtimes.pulls()).map(Pulls::watch).collect();
         let (events, stream) = mpsc::channel(1);
-        tokio::spawn(request.stopping.clone().run_until_cancelled_owned(async move {
+        spawn(request.stopping.clone().run_until_cancelled_owned(async move {
             let _place = place;
             tokio::select! {
                 () = events.closed() => {}

@@ -17,6 +17,7 @@ use meros_proto::v1::agent::call::LaunchNestedContainerSession;
 use meros_proto::v1::agent::{ProcessIo, process_io};
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{recordio, v1};
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use rustix::process::Signal;
 use tokio::sync::{SetOnce, mpsc};
@@ -114,7 +115,7 @@ impl OpenSession {
             resize: has_terminal.then(|| session.resize.clone()),
         };
         let (client, records) = mpsc::channel(4);
-        tokio::spawn(async move {
+        spawn(async move {
             let status = self.closed.run_until_cancelled(forward(session, &client, encoding)).await;
             let status = status.unwrap_or(Some(ExitStatus::Signal(libc::SIGKILL)));
             // Only this task sets it, and before the client sees the end of the output.

@@ -13,6 +13,7 @@ use meros_plugin_api::container_runtime::Session;
 use meros_plugin_api::daemon_access::DaemonAccess;
 use meros_proto::ids::ContainerId;
 use meros_runtime::http::media;
+use meros_runtime::spawn::spawn_blocking;
 use rustix::process::geteuid;
 use tracing::{debug, info};
 
@@ -91,7 +92,7 @@ impl Api {
             };
             transfer::copy(&process, rights?, direction)
         };
-        tokio::task::spawn_blocking(start).await?
+        spawn_blocking(start).await?
     }
 }
 

@@ -9,6 +9,7 @@ use meros_agent_core::Input;
 use meros_agent_core::input::ContainerEvent;
 use meros_plugin_api::container_runtime::{ContainerLaunch, ContainerRuntime};
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
@@ -118,7 +119,7 @@ impl Driver {
         container: ContainerId,
         prepare: impl FnOnce() -> Result<ContainerLaunch, String> + Send + 'static,
     ) {
-        let prepared = tokio::task::spawn_blocking(prepare).await;
+        let prepared = spawn_blocking(prepare).await;
         match prepared.unwrap_or_else(|panic| Err(panic.to_string())) {
             Ok(launch) => self.runtime.launch(launch),
             Err(message) => {

@@ -18,6 +18,7 @@ use meros_proto::v1::executor::Event;
 use meros_proto::v1::executor::event::Type;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::byte_limit::ByteLimit;
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval_at};
@@ -75,7 +76,7 @@ impl Streams {
         self.queues().insert(stream, Queue { events: queue, room: ByteLimit::new(MESSAGES) });
         let (body, bytes) = mpsc::channel(ENCODED_AHEAD);
         let streams = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             carry(&host, events, &body, encoding).await;
             streams.close(stream);
             // Fails only when the agent stops.

@@ -15,6 +15,7 @@ use meros_agent_core::checks::{Answer, How, Probe, ProbeId};
 use meros_agent_core::exit::Exit;
 use meros_proto::ids::ContainerId;
 use meros_runtime::client::trust;
+use meros_runtime::spawn::spawn;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
@@ -273,7 +274,7 @@ impl Checker {
             && self.commands.remove(&command).is_some()
         {
             let containerizer = self.containerizer.clone();
-            tokio::spawn(async move { containerizer.kill_command(command).await });
+            spawn(async move { containerizer.kill_command(command).await });
         }
         // The receiver lives as long as the agent takes inputs.
         let _ =

@@ -22,6 +22,7 @@ use meros_plugin_api::Plugins;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
 use meros_runtime::server::Bound;
+use meros_runtime::spawn::spawn;
 use meros_runtime::tls::accept::Security;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -198,14 +199,14 @@ async fn run_role(
     });
     let mut runner = or_detach(started.map_err(RunError::Write), &containerizer).await?;
     let inbox = runner.inbox();
-    tokio::spawn(effects::follow_room(room, inbox.clone()));
+    spawn(effects::follow_room(room, inbox.clone()));
     for input in recovery::first_inputs(&host, &containerizer, found, &expected, built_in_kinds) {
         // The inbox is open: it was made a moment ago.
         let _ = inbox.send(input).await;
     }
     let expected = Arc::new(expected);
     for driver in drivers {
-        tokio::spawn(driver.run(Arc::clone(&expected)));
+        spawn(driver.run(Arc::clone(&expected)));
     }
 
     if config.cleans_up() {
@@ -213,7 +214,7 @@ async fn run_role(
         let keeps_id = config.recover == Recover::Stop;
         let _ = inbox.send(if keeps_id { Input::StopForHost } else { Input::CleanUp }).await;
     }
-    let observer = tokio::spawn(effects::observe(
+    let observer = spawn(effects::observe(
         events,
         told,
         containerizer.clone(),
@@ -232,7 +233,7 @@ async fn run_role(
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)
     });
-    let link = tokio::spawn(link.run(inbox.clone(), link_done.clone()));
+    let link = spawn(link.run(inbox.clone(), link_done.clone()));
     let api = Api::new(Arc::clone(&host), inbox.clone(), guard, plugins.disabled_endpoints)
         .hearing_over(streams.clone())
         .measuring(containerizer.cgroups(), runner.metrics())
@@ -253,7 +254,7 @@ async fn run_role(
     let _ = ready.send(bound);
 
     let masters = trust::latest_masters(&config, &work_dir);
-    let renewing = tokio::spawn(async move { membership.keep(masters, authority).await });
+    let renewing = spawn(async move { membership.keep(masters, authority).await });
 
     let signals = StopSignals {
         keep: config.on_shutdown == OnShutdown::Keep,

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::sandbox::{gc, logs};
 use meros_agent_storage::limits::{DiskWatch, Limits, Places, watch_pressure};
+use meros_runtime::spawn::spawn;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -25,8 +25,7 @@ impl Upkeep {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        // Boxed, so that the runtime's code for a task is compiled once.
-        self.tasks.push((name, tokio::spawn(task(self.done.clone()).boxed())));
+        self.tasks.push((name, spawn(task(self.done.clone()))));
     }
 
     /// For a task that may be dropped at any point.

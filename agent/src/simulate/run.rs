@@ -16,6 +16,7 @@ use meros_runtime::inbox::{Bounds, Inbox};
 use meros_runtime::log_file;
 use meros_runtime::runner::Runner;
 use meros_runtime::server::{self, Bound};
+use meros_runtime::spawn::spawn;
 use meros_runtime::tls::Party;
 use meros_runtime::tls::accept::TlsMode;
 use meros_runtime::tls::connect::Sessions;
@@ -115,13 +116,13 @@ pub(crate) async fn run(
         let start = Input::Start { boot_id: BOOT.to_owned(), found };
         let _ = inbox.send((member, start)).await;
     }
-    tokio::spawn(follow_room(room, inbox.clone(), config.clone()));
+    spawn(follow_room(room, inbox.clone(), config.clone()));
 
     let (links_done, containers_done, api_done) =
         (CancellationToken::new(), CancellationToken::new(), CancellationToken::new());
     let done = containers_done.clone();
     let pretending = pretend::run(containers, simulation.terms, orders, inbox.clone(), done);
-    let pretending = tokio::spawn(pretending);
+    let pretending = spawn(pretending);
     let talking = talk(links, &inbox, &links_done);
     let api = HerdApi {
         hosts,
@@ -130,7 +131,7 @@ pub(crate) async fn run(
         disabled_endpoints: plugins.disabled_endpoints,
     };
     let browsers = BrowserPolicy::new(bound.address.ip(), &config.hostname);
-    let api = tokio::spawn(api::serve(api, listener, browsers, None, api_done.clone()));
+    let api = spawn(api::serve(api, listener, browsers, None, api_done.clone()));
     info!(address = %bound.address, agents = simulation.agents, "hollow agents started");
     // Fails when the caller isn't interested.
     let _ = ready.send(bound);
@@ -251,12 +252,7 @@ fn links(
         let sessions = Some(Sessions::default());
         let dialling = Dialling { membership: None, identities, source, sessions, turns };
         if config.simulation.as_ref().is_some_and(|it| it.opens_streams) {
-            tokio::spawn(streams::keep(
-                Arc::clone(host),
-                link.registration(),
-                known,
-                dialling.clone(),
-            ));
+            spawn(streams::keep(Arc::clone(host), link.registration(), known, dialling.clone()));
         }
         (link.dialling(dialling), handle)
     };

@@ -13,9 +13,9 @@ use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1::ResourceStatistics;
+use meros_runtime::spawn::spawn_blocking;
 use meros_usage_link::{AgentSamples, TaskSample, task_key};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::{host, working_set};

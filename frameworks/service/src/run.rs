@@ -8,10 +8,10 @@ use meros_plugin_api::Plugins;
 use meros_plugin_host::{Host, Point};
 use meros_runtime::clock::Clock;
 use meros_runtime::server::{self, Bound, Listener};
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_sdk::election::{Candidate, Election, Leadership};
 use meros_sdk::state::{Masters, StateError};
 use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -54,7 +54,7 @@ pub async fn run<F: Framework>(
     let Some(certificates) = opening.await.transpose()? else { return Ok(()) };
     let store = Masters::new(&config.masters, &*config.framework_name, config.credential.as_ref())?;
     let renewing = certificates.keep(&config.masters, store.discovered().clone());
-    let _renewing = AbortOnDropHandle::new(tokio::spawn(renewing));
+    let _renewing = AbortOnDropHandle::new(spawn(renewing));
     let identities = certificates.identities();
     let member = meros_access::Member { audience: F::NAMES.audience, identities, tokens: None };
     let guard = crate::http::guard(&config.http, plugins, member)?;
@@ -179,7 +179,7 @@ async fn open_candidate_files<F: Framework>(
     let files = files.await.map_err(|error| RunError::Thread(error.into()))?;
     let mut changes = process.masters.subscribe();
     let shared = (Arc::clone(&files), Arc::clone(&process.config));
-    let storing = tokio::spawn(async move {
+    let storing = spawn(async move {
         while changes.changed().await.is_ok() {
             let ((files, config), masters) = (shared.clone(), changes.borrow_and_update().clone());
             let _ = spawn_blocking(move || files.store_masters(&config, &masters)).await;

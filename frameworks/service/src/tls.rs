@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use meros_runtime::host_name;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::tls::Party;
 use meros_runtime::tls::accept::{Security, TlsMode};
 use meros_runtime::tls::certificate::{is_server_name, parse_server_name};
@@ -14,7 +15,6 @@ use meros_runtime::tls::supplied::SuppliedCertificate;
 use meros_runtime::tls::token::Invitation;
 use meros_sdk::driver::{Address, DiscoveredMasters};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use crate::config::ServiceConfig;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use meros_plugin_api::authz::Action;
 use meros_proto::versions::MARATHON_VERSION;
+use meros_runtime::spawn::spawn;
 use meros_service::http::{ApiError, Reply, Request};
 use serde_json::{Map, Value, json};
 
@@ -39,7 +40,7 @@ pub(crate) fn abdicate(api: &Api, request: &Request) -> Result<Reply, ApiError> 
             "This Marathon keeps its state in a file: there is no other to lead.",
         ));
     };
-    tokio::spawn(async move {
+    spawn(async move {
         tokio::time::sleep(ABDICATES_AFTER).await;
         abdicated.cancel();
     });

@@ -28,6 +28,7 @@ use meros_master_term::log::StorageError;
 use meros_master_term::log::raft::{self, Node, Registry};
 use meros_master_term::store::{self, StoreError, StoreHandle};
 use meros_master_term::{objects, trust};
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::work_dir::{WorkDir, WorkDirError};
 
 pub use self::recovery_key::{Recipient, RecoveryKey};
@@ -127,7 +128,7 @@ pub async fn of(
     };
     let (state, work_dir) =
         (node.read_state(|registry| registry.state().clone())?, work_dir.to_owned());
-    let sealing = tokio::task::spawn_blocking(move || {
+    let sealing = spawn_blocking(move || {
         let (registry, keys) = (Registry::encode(&state), keys::read(&work_dir)?);
         let Some(key) = state.recovery_key() else {
             let warning =

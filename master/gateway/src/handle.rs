@@ -13,6 +13,7 @@ use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use meros_web::Changes;
 use tokio::sync::{Notify, watch};
@@ -85,7 +86,7 @@ impl Gateways {
     ) {
         let own = Arc::clone(self);
         // Fails only while the role stops.
-        let _ = tokio::task::spawn_blocking(move || own.change(change)).await;
+        let _ = spawn_blocking(move || own.change(change)).await;
     }
 
     /// Tells orders and pages that routes, certificates or gateways have changed.

@@ -12,6 +12,7 @@ use meros_master_term::Term;
 use meros_master_term::callers::{admits_agent, is_private};
 use meros_master_usage::Usage;
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::spawn;
 use meros_runtime::tls::Party;
 use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -76,7 +77,7 @@ impl GatewayLink for GatewayService {
         let link = Link { service: self.clone(), id };
         link.take(first);
         // In a task of its own, since the stream isn't polled while the gateway doesn't read.
-        let reading = AbortOnDropHandle::new(tokio::spawn(link.read(reports)));
+        let reading = AbortOnDropHandle::new(spawn(link.read(reports)));
         let updates = stream::unfold(Arc::clone(&self.gateways), move |gateways| async move {
             Some((Ok(next_update(&gateways, id).await?), gateways))
         });

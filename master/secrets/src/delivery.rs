@@ -9,6 +9,7 @@ use meros_objects::Key;
 use meros_plugin_api::secret_resolver::{Lookup, ResolveError};
 use meros_proto::link::{FromMaster, SecretAnswer, SecretRequest, from_master};
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::spawn;
 use meros_secrets::{MISSING, Reference, Store, VALUE_BYTES_MAX, split_grant};
 use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc};
@@ -74,7 +75,7 @@ impl Delivery {
             return false;
         }
         let (id, link) = (request.id, Arc::clone(&self.link));
-        self.open.insert(id, AbortOnDropHandle::new(tokio::spawn(link.answer(request))));
+        self.open.insert(id, AbortOnDropHandle::new(spawn(link.answer(request))));
         true
     }
 }

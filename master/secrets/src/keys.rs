@@ -17,6 +17,7 @@ use base64::prelude::BASE64_STANDARD;
 use meros_access::random;
 use meros_master_term::objects::SEAL_BYTES_MAX;
 use meros_proto::trust::SecretKey;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use meros_runtime::{private, whole_file};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
@@ -121,7 +122,7 @@ impl Keys {
             }
             Ok(())
         };
-        tokio::task::spawn_blocking(write).await?
+        spawn_blocking(write).await?
     }
 }
 

@@ -13,6 +13,7 @@ use meros_master_term::watchers::{ChangeEvent, Watch};
 use meros_proto::ids::{AgentId, FrameworkId};
 use meros_proto::services::Update;
 use meros_runtime::inbox::Inbox;
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_services::readiness::Report;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{Semaphore, broadcast, mpsc, watch};
@@ -88,8 +89,7 @@ impl Feed {
         let _leading = ended.clone().drop_guard();
         // The agents bound the queue: each is named once when it falls silent.
         let (suspects, silent) = mpsc::unbounded_channel();
-        let _reporting =
-            AbortOnDropHandle::new(tokio::spawn(report_suspects(silent, self.inbox.clone())));
+        let _reporting = AbortOnDropHandle::new(spawn(report_suspects(silent, self.inbox.clone())));
         let lead = HeartbeatOrder::Lead(Leading { ended, pages, suspects });
         self.hub.send(Order::Heartbeats(lead)).await;
         let watcher = self.connections.own_watcher();
@@ -115,8 +115,8 @@ impl Feed {
     ) -> Option<Box<Deriver>> {
         deriver.set_masters(self.address, &self.membership.borrow_and_update().addresses);
         let (backlog, mut waiting) = mpsc::channel(BACKLOG_MAX);
-        let _copying = AbortOnDropHandle::new(tokio::spawn(copy_changes(changes, backlog)));
-        let resetting = tokio::task::spawn_blocking(move || {
+        let _copying = AbortOnDropHandle::new(spawn(copy_changes(changes, backlog)));
+        let resetting = spawn_blocking(move || {
             deriver.reset(&snapshot);
             deriver
         });
@@ -140,8 +140,7 @@ impl Feed {
                 lookups.spawn(look_up(framework, host, Arc::clone(&turns)));
             }
             if deriver.has_update() {
-                let deriving =
-                    tokio::task::spawn_blocking(move || (deriver.take_update(), deriver));
+                let deriving = spawn_blocking(move || (deriver.take_update(), deriver));
                 let (update, returned) = deriving.await.ok()?;
                 deriver = returned;
                 let is_whole = update.reset;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use meros_proto::services::{Filter, WatchRequest};
+use meros_runtime::spawn::spawn_blocking;
 use meros_services::Entry;
 use meros_services::liveness::Report;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -109,8 +110,7 @@ async fn run(mut inbox: mpsc::Receiver<Order>, arrivals: Arrivals) {
             return;
         }
         // A whole table takes seconds to index.
-        let handling =
-            tokio::task::spawn_blocking(move || (state.handle(Instant::now(), orders), state));
+        let handling = spawn_blocking(move || (state.handle(Instant::now(), orders), state));
         let Ok((messages, handled)) = handling.await else { return };
         state = handled;
         if messages > 1 {

@@ -9,6 +9,7 @@ use meros_master_term::callers::{admits_agent, grpc_caller};
 use meros_proto::services::endpoints_server::{Endpoints, EndpointsServer};
 use meros_proto::services::{Filter, Update, WatchRequest};
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::spawn;
 use meros_runtime::tls::Party;
 use meros_runtime::tls::identity::Identities;
 use tokio::sync::mpsc;
@@ -85,7 +86,7 @@ impl Endpoints for EndpointService {
         let source = Source { hub: self.hub.clone(), sender, admitted: filter };
         source.pass_on(first).await;
         let ended = CancellationToken::new();
-        tokio::spawn(forward(source, requests, ended.clone()));
+        spawn(forward(source, requests, ended.clone()));
 
         let guard = ended.drop_guard();
         let updates = ReceiverStream::new(deliveries).map(move |delivery: Delivery| {

@@ -29,6 +29,7 @@ use meros_proto::link::{FromAgent, FromMaster, Hello, from_agent, from_master};
 use meros_proto::versions::{self, PROTOCOL_MAX, PROTOCOL_MIN};
 use meros_runtime::inbox::{BulkTurn, Refused};
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::spawn;
 use meros_runtime::tls::accept::TlsMode;
 use meros_runtime::tls::enrol::REVOKED;
 use tokio::sync::watch;
@@ -94,7 +95,7 @@ impl AgentLink for AgentLinkService {
         let beside_core = stream::select(beside_core, routed_tasks.messages());
         let outgoing_messages =
             outgoing_messages(outgoing, grants, routed_tasks, beside_core, session.ended.clone());
-        tokio::spawn(session.run(request.into_inner(), delivery).instrument(span));
+        spawn(session.run(request.into_inner(), delivery).instrument(span));
         Ok(Response::new(outgoing_messages))
     }
 }

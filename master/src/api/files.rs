@@ -13,6 +13,7 @@ use meros_proto::v1::master::{Response as Answer, response};
 use meros_runtime::files::requests::{FileQuery, followed_piece, listing, piece};
 use meros_runtime::files::{Entry, Files, FilesError, growth, normal};
 use meros_runtime::logging;
+use meros_runtime::spawn::spawn_blocking;
 use serde_json::Value;
 use warp::Reply;
 use warp::reply::Response;
@@ -132,7 +133,7 @@ async fn with_log<T: Send + 'static>(
             not_authorized("read the log", Action::AccessLog),
         ));
     }
-    let done = tokio::task::spawn_blocking(move || work(&Files::of_file(LOG, log))).await;
+    let done = spawn_blocking(move || work(&Files::of_file(LOG, log))).await;
     let done = done.map_err(|_| respond::empty(StatusCode::INTERNAL_SERVER_ERROR))?;
     done.map_err(|error| match error.answer() {
         (status, text) if text.is_empty() => respond::empty(status),

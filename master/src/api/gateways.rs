@@ -9,6 +9,7 @@ use meros_master_routing::Routing;
 use meros_master_term::jsonp::json;
 use meros_master_term::request::{Request, is_read};
 use meros_master_term::respond::Rejection;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::sync::Semaphore;
 use warp::reply::Response;
 
@@ -37,11 +38,7 @@ pub(crate) async fn answer(api: Arc<Api>, request: Request) -> Response {
         }
         Some(json(&request, serde_json::to_vec(&view).ok()?))
     };
-    tokio::task::spawn_blocking(render)
-        .await
-        .ok()
-        .flatten()
-        .unwrap_or_else(|| unread().into_response())
+    spawn_blocking(render).await.ok().flatten().unwrap_or_else(|| unread().into_response())
 }
 
 /// Waits until a new leader has read everything that a view of the gateways needs.

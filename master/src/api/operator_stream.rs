@@ -23,6 +23,7 @@ use meros_proto::recordio;
 use meros_proto::v1::master::Event;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::spawn;
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_stream::StreamExt;
@@ -61,7 +62,7 @@ pub(crate) async fn answer(api: &Arc<Api>, request: Request, encoding: Encoding)
     let stream = OperatorStream { body, encoding, viewer, connection: request.connection };
     let span = info_span!("watch", watcher = watcher.0, peer = %stream.connection.peer);
     let task_api = Arc::clone(api);
-    tokio::spawn(
+    spawn(
         async move {
             stream.serve(&task_api, watch, cut_off).await;
             remove_watcher_from_core(&task_api, watcher).await;

@@ -22,6 +22,7 @@ use meros_proto::recordio;
 use meros_proto::v1::MasterInfo;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::spawn;
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, debug, info_span};
@@ -46,7 +47,7 @@ pub(crate) fn start(
     let body =
         EventBody::new(outgoing, open, reader, encoding, api.identity.master_info(), ended.clone());
     let (overflown, part_sent) = (body.outgoing.overflown.clone(), Arc::clone(&body.part_sent));
-    tokio::spawn(
+    spawn(
         async move {
             let asking = async {
                 loop {

@@ -13,6 +13,7 @@ use meros_networks::leader::{Leader, Rejected, Stream};
 use meros_proto::networks::networks_server::{self, NetworksServer};
 use meros_proto::networks::{Report, Update};
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::spawn;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -50,7 +51,7 @@ impl networks_server::Networks for NetworkService {
         let (ended, waker) = (CancellationToken::new(), Arc::new(Notify::new()));
         let session = Session { networks: Arc::clone(&networks), waker: Arc::clone(&waker) };
         // In a task of its own, so that it leaves even if this call is dropped.
-        let reading = tokio::spawn(session.run(connection, reports, joined, ended.clone()));
+        let reading = spawn(session.run(connection, reports, joined, ended.clone()));
         let _ended = ended.drop_guard();
         let Ok(stream) = first.await else {
             return Err(reading.await.unwrap_or_else(|_| deposed()));

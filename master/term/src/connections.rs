@@ -16,6 +16,7 @@ use meros_master_core::{
     WatcherRef,
 };
 use meros_runtime::byte_limit::ByteLimit;
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use meros_web::Changes;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -151,7 +152,7 @@ impl Connections {
         let mut links = self.links.take_all().into_values();
         links.by_ref().take(DISCONNECTED_FIRST).for_each(drop);
         if links.len() > 0 {
-            tokio::spawn(async move {
+            spawn(async move {
                 tokio::time::sleep(DISCONNECT_DELAY).await;
                 drop(links);
             });

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use http::StatusCode;
 use meros_access::Guard;
 use meros_master_core::{Answer, Input, ReplyTo};
 use meros_runtime::client::role::RoleClient;
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use tokio::sync::Mutex;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Extensions, Status};
@@ -56,12 +56,7 @@ impl Lease {
 impl Term {
     /// Runs `work` until it completes, or until the term ends.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_boxed(Box::pin(work));
-    }
-
-    /// Not generic, so that the code of a task is compiled once.
-    fn spawn_boxed(&self, work: BoxFuture<'static, ()>) {
-        tokio::spawn(self.connections.closed.clone().run_until_cancelled_owned(work));
+        spawn(self.connections.closed.clone().run_until_cancelled_owned(work));
     }
 
     /// Closes all connections, and stops all that was spawned.
@@ -81,7 +76,7 @@ impl Term {
         }
         let _turn = self.lease.turn.lock().await;
         let (masters, term) = (self.masters.clone(), self.lease.term);
-        let confirmed = tokio::task::spawn_blocking(move || masters.confirm_leadership(term)).await;
+        let confirmed = spawn_blocking(move || masters.confirm_leadership(term)).await;
         confirmed.ok().and_then(Result::ok).ok_or_else(deposed)
     }
 

@@ -12,6 +12,7 @@ use meros_master_term::respond::Rejection;
 use meros_master_usage_core::{App, Deployment, History, Metric, Range, Series};
 use meros_runtime::clock::Clock;
 use meros_runtime::http::Query;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::sync::Semaphore;
 
 use super::handle::Usage;
@@ -54,7 +55,7 @@ impl Selection {
         }
         let (usage, rights) = (Arc::clone(usage), Rights::new(&term.guard, &request.caller));
         let permit = READING.acquire().await;
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn_blocking(move || {
             let _permit = permit;
             usage.with_history(|history| Self::of(history, &subject, range, &rights))
         });

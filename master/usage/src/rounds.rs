@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use meros_master_core::{Answer, Input, Snapshot};
 use meros_master_term::Term;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::events::{self, Event};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use meros_images::{Contents, Digest, Export, Exporter, PullRequest, Settings};
 use meros_plugin_api::pulls::Pull;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::sync::OnceCell;
 
 use crate::daemon::{Daemon, Failure, Refusal};
@@ -71,8 +72,7 @@ impl ConfinedImages {
 
     async fn exporter(&self) -> Result<&Exporter, Refusal> {
         let directory = self.directory.clone();
-        let open =
-            || async { tokio::task::spawn_blocking(move || Exporter::open(&directory)).await? };
+        let open = || async { spawn_blocking(move || Exporter::open(&directory)).await? };
         let opened: std::io::Result<_> = self.exporter.get_or_try_init(open).await;
         opened.map_err(|error| refusal(format!("open {}: {error}", self.directory.display())))
     }

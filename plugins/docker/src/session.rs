@@ -10,6 +10,7 @@ use futures_util::StreamExt;
 use meros_plugin_api::container_runtime::{ExecCommand, Output, Session, TerminalSize};
 use meros_proto::containers::ExitStatus;
 use meros_runtime::process_tree::kill_descendants;
+use meros_runtime::spawn::spawn;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -32,7 +33,7 @@ pub(crate) async fn exec(
     command: ExecCommand,
 ) -> Result<Session, String> {
     // A caller that gives up while the daemon starts the command drops only the session.
-    tokio::spawn(start_exec(daemon, name, command)).await.map_err(|error| error.to_string())?
+    spawn(start_exec(daemon, name, command)).await.map_err(|error| error.to_string())?
 }
 
 async fn start_exec(
@@ -58,7 +59,7 @@ async fn start_exec(
     if let Some(size) = command.terminal {
         let _ = daemon.resize_exec(&id, size).await;
     }
-    tokio::spawn(async move {
+    spawn(async move {
         let terminal = Terminal::Exec(&id);
         let is_over = tokio::select! {
             is_over = carry(conversation, far_end.input, far_end.output, Some((&daemon, &id))) => is_over,
@@ -78,7 +79,7 @@ pub(crate) async fn attach(daemon: Arc<Daemon>, name: String) -> Result<Session,
     let conversation =
         daemon.attach(&name, true, None).await.map_err(|failure| failure.to_string())?;
     let (session, far_end) = Session::open();
-    tokio::spawn(async move {
+    spawn(async move {
         let terminal = Terminal::Container(&name);
         let is_over = tokio::select! {
             is_over = carry(conversation, far_end.input, far_end.output, None) => is_over,

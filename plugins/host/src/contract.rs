@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use meros_plugin_api::secret_resolver::{Lookup, ResolveError, SecretResolver};
+use meros_runtime::spawn::spawn;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -60,7 +61,7 @@ impl Contract {
     ) -> Option<usize> {
         let plugin = Supervised::new(name, folder.to_owned(), Order::Run(program));
         let supervisor = Arc::clone(&plugin).run(Arc::new(self.clone()));
-        let _supervisor = AbortOnDropHandle::new(tokio::spawn(supervisor));
+        let _supervisor = AbortOnDropHandle::new(spawn(supervisor));
         let mut run = Run { contract: self, folder, plugin, failures: 0 };
         let has_started = tokio::select! {
             has_started = run.all_points() => Some(has_started),

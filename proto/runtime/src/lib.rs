@@ -33,6 +33,7 @@ pub mod metrics;
 pub mod private;
 pub mod process_tree;
 pub mod relaxed_json;
+pub mod spawn;
 pub mod sync;
 pub mod task_output;
 pub mod text_file;

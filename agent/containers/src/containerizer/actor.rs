@@ -13,6 +13,7 @@ use std::{
 
 use meros_launcher::wire::{Order, Start};
 use meros_proto::{containers::Limits, ids::ContainerId};
+use meros_runtime::spawn::spawn_blocking;
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinHandle, JoinSet},
@@ -109,7 +110,7 @@ impl Actor {
             let survivors = base.survivors(&known);
             Ok((base, connected, survivors))
         };
-        let started = tokio::task::spawn_blocking(blocking).await;
+        let started = spawn_blocking(blocking).await;
         let unanswered = |error: &dyn std::error::Error| StartError::Greeting(error.to_string());
         let (base, connected, survivors) = started.map_err(|error| unanswered(&error))??;
         let ConnectedLauncher { attached, told, orders } = connected;
@@ -149,7 +150,7 @@ impl Actor {
             actor.containers.iter().filter(|(_, stage)| !matches!(stage, Stage::Abandoned));
         let (running, provisioner) =
             (running.map(|(id, _)| id.clone()).collect(), Arc::clone(&actor.base.provisioner));
-        let ended = tokio::task::spawn_blocking(move || provisioner.recover(&running)).await;
+        let ended = spawn_blocking(move || provisioner.recover(&running)).await;
         for id in ended.map_err(|error| unanswered(&error))? {
             actor.cleaner.release(id, State::default(), None);
         }
@@ -388,7 +389,7 @@ async fn turn(launcher: &mut Option<Launcher>, read: bool, orders: &mut Vec<u8>)
 
 /// Does what blocks, aside.
 async fn blocking(work: impl FnOnce() + Send + 'static) {
-    if let Err(error) = tokio::task::spawn_blocking(work).await {
+    if let Err(error) = spawn_blocking(work).await {
         error!(error = &error as &dyn std::error::Error, "could not clean up");
     }
 }

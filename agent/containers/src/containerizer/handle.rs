@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use meros_plugin_api::pulls::Pulls;
 use meros_proto::{containers::Limits, ids::ContainerId, v1};
+use meros_runtime::spawn::spawn;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -49,7 +50,7 @@ impl Containerizer {
             (Arc::clone(&actor.base.cgroups), Arc::clone(&actor.base.provisioner));
         let notices =
             cgroups.notices().iter().cloned().chain(Privileges::get().notices()).collect();
-        tokio::spawn(actor.run());
+        spawn(actor.run());
         Ok((Self { requests, notices, provisioner, cgroups }, found, reported))
     }
 

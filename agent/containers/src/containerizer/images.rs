@@ -6,8 +6,8 @@ use std::{fs, io};
 
 use meros_images::{Credentials, Image, LayerFormat, PullRequest, Settings, Store, tree};
 use meros_plugin_api::pulls::Pulls;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
-use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::config::ContainerizerConfig;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use meros_launcher::wire::{Order, Start};
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::task::JoinHandle;
 use tracing::error;
 
@@ -96,7 +97,7 @@ impl Actor {
         if is_quick {
             self.prepared(prepare());
         } else {
-            self.preparing = Some(tokio::task::spawn_blocking(prepare));
+            self.preparing = Some(spawn_blocking(prepare));
         }
     }
 

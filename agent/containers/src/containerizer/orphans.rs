@@ -5,6 +5,7 @@ use std::{collections::HashMap, os::fd::AsFd, path::Path, sync::Arc, time::Durat
 use meros_launcher::output::Pipes;
 use meros_launcher::pidfd;
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn_blocking;
 use rustix::process::Signal;
 use tokio::{
     sync::{Semaphore, watch},
@@ -156,7 +157,7 @@ async fn follow(
     // Never closed: an error is as good as a permit.
     let _permit = clearing.acquire().await;
     let container = orphan.container.clone();
-    let cleared = tokio::task::spawn_blocking(move || (orphan.status(), orphan.clear())).await;
+    let cleared = spawn_blocking(move || (orphan.status(), orphan.clear())).await;
     let (status, reports) = cleared.unwrap_or_else(|error| {
         error!(error = &error as &dyn std::error::Error, "could not clear up after a task");
         (WaitStatus::Unknown, Vec::new())
@@ -170,7 +171,7 @@ async fn wait_for_grace(orphan: &Arc<Orphan>, kill_at: &watch::Receiver<Option<I
     let is_in_grace = || kill_at.borrow().is_some_and(|at| Instant::now() < at);
     while is_in_grace() {
         let orphan = Arc::clone(orphan);
-        match tokio::task::spawn_blocking(move || orphan.has_processes()).await {
+        match spawn_blocking(move || orphan.has_processes()).await {
             Ok(true) => tokio::time::sleep(LOOK).await,
             Ok(false) | Err(_) => return,
         }
@@ -200,7 +201,7 @@ async fn end_of(process: Option<&HeldProcess>) {
 
 async fn signal(orphan: &Arc<Orphan>, signal: Signal) {
     let orphan = Arc::clone(orphan);
-    if let Err(error) = tokio::task::spawn_blocking(move || orphan.signal(signal)).await {
+    if let Err(error) = spawn_blocking(move || orphan.signal(signal)).await {
         error!(error = &error as &dyn std::error::Error, "could not signal a task");
     }
 }

@@ -17,6 +17,7 @@ use meros_launcher::wire::Start;
 use meros_proto::containers::{DEFAULT_BRIDGE, Limits, SEE_DOCTOR};
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
+use meros_runtime::spawn::spawn_blocking;
 use rustix::fs::OFlags;
 use tokio::sync::Semaphore;
 use tracing::warn;
@@ -108,7 +109,7 @@ impl Provisioner {
         }
         let provisioner = Arc::clone(&self);
         let prepare = move || provisioner.prepare(&launch, images, &mut Users::default());
-        tokio::task::spawn_blocking(prepare).await.map_err(|error| error.to_string())?
+        spawn_blocking(prepare).await.map_err(|error| error.to_string())?
     }
 
     /// Joins the networks of CNI or of the cluster, if the container means those.
@@ -141,7 +142,7 @@ impl Provisioner {
     async fn close_private_ports(&self, spec: &LaunchSpec) -> Result<(), String> {
         let (private_ports, ports) =
             (self.config.resolver.private_ports().clone(), spec.ports.clone());
-        let closing = tokio::task::spawn_blocking(move || private_ports.close_for_launch(&ports));
+        let closing = spawn_blocking(move || private_ports.close_for_launch(&ports));
         closing.await.map_err(|error| error.to_string())?.map(drop)
     }
 

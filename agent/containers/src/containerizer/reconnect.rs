@@ -13,6 +13,7 @@ use std::{
 use meros_launcher::output::Pipes;
 use meros_launcher::wire::Notice;
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::time::Instant;
 use tracing::{error, warn};
 
@@ -69,7 +70,7 @@ impl Actor {
                 tokio::time::sleep(PAUSE * 2_u32.pow(tried)).await;
             }
             let (base, old, sought) = (self.base.clone(), old.take(), sought.clone());
-            let connected = tokio::task::spawn_blocking(move || {
+            let connected = spawn_blocking(move || {
                 if let Some(old) = old {
                     old.close();
                 }
@@ -188,7 +189,7 @@ impl Actor {
             return;
         }
         let base = self.base.clone();
-        let cleared = tokio::task::spawn_blocking(move || {
+        let cleared = spawn_blocking(move || {
             for (container, survivor) in never_started {
                 let (pid, process) = survivor.map_or((0, None), |s| (s.pid, Some(s.process)));
                 Orphan::new(container, pid, process, &base.cgroups, &base.mark).clear();

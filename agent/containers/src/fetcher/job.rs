@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meros_proto::v1::command_info::Uri;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -129,7 +130,7 @@ impl Tools {
 
 /// An empty sandbox, whatever an earlier life of the agent has fetched into it; and whose it is.
 async fn make_sandbox(spec: LaunchSpec) -> Result<Rights, String> {
-    let made = tokio::task::spawn_blocking(move || {
+    let made = spawn_blocking(move || {
         meros_agent_base::sandbox::paths::remove(&spec.sandbox, &spec.container)
             .map_err(|error| format!("empty the sandbox {}: {error}", spec.sandbox.display()))?;
         lay_out(&spec)

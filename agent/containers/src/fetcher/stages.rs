@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use meros_images::tree;
 use meros_proto::v1::command_info::Uri;
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
@@ -74,7 +75,7 @@ impl Stages {
         if all.len() > STAGES_MAX {
             all.pop_front();
         }
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::time::sleep(KEPT_FOR).await;
             if let Some(own) = own.upgrade() {
                 own.lock().retain(|it| !Weak::ptr_eq(&Arc::downgrade(it), &kept));

@@ -6,6 +6,7 @@ use bytes::{Buf, Bytes};
 use meros_archive::{Links, Root, Unpacking, pack, unpack};
 use meros_plugin_api::container_runtime::{Output, Session, SessionEnd};
 use meros_proto::containers::ExitStatus;
+use meros_runtime::spawn::spawn;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::process::Process;
@@ -48,7 +49,7 @@ where
     let turn = COPIES.try_acquire().map_err(is_busy)?;
     let (session, SessionEnd { input, output, exit, .. }) = Session::open();
     let copying = copy(Reader::of(input), Writer(output.clone(), Output::Stdout));
-    tokio::spawn(async move {
+    spawn(async move {
         let copied = copying.await;
         drop(turn);
         // The client may have left.

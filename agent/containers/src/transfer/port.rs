@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use meros_plugin_api::container_runtime::{Output, Session, SessionEnd};
 use meros_proto::containers::ExitStatus;
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -48,8 +49,7 @@ pub async fn connect(
     port: u16,
     is_assigned: bool,
 ) -> Result<Session, PortError> {
-    let found =
-        tokio::task::spawn_blocking(move || Route::find(process, &reach, port, is_assigned));
+    let found = spawn_blocking(move || Route::find(process, &reach, port, is_assigned));
     let route = found.await.map_err(io::Error::other)??;
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, route.connect()).await;
     let stream = match connected.map_err(io::Error::from)? {
@@ -60,7 +60,7 @@ pub async fn connect(
     };
     stream.set_nodelay(true)?;
     let (session, SessionEnd { input, output, exit, .. }) = Session::open();
-    tokio::spawn(async move {
+    spawn(async move {
         let carried = tokio::select! {
             carried = carry(stream, input, &output) => carried,
             () = output.closed() => return,

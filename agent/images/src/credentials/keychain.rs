@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use tracing::warn;
 
@@ -68,7 +69,7 @@ impl Keychain {
     async fn current(&self, problems: &mut Vec<String>) -> Credentials {
         let last = || lock(&self.last);
         if let Some(file) = self.file.clone() {
-            let read = tokio::task::spawn_blocking(move || read(&file)).await;
+            let read = spawn_blocking(move || read(&file)).await;
             match read.unwrap_or_else(|error| Err(error.to_string())) {
                 Ok(new) => *last() = new,
                 Err(error) => {

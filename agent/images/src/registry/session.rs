@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, RANGE};
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
@@ -99,9 +100,8 @@ impl Session {
         let is_insecure = self.settings.insecure_registries.contain(url).await;
         let (settings, host) = (Arc::clone(&self.settings), self.endpoint.host().to_owned());
         let is_confined = self.is_confined;
-        let built = tokio::task::spawn_blocking(move || {
-            transport::client(&settings, &host, is_insecure, is_confined)
-        });
+        let built =
+            spawn_blocking(move || transport::client(&settings, &host, is_insecure, is_confined));
         let (client, problems) = built.await.map_err(io::Error::from)?;
         self.state().problems.extend(problems);
         let Some(plain) = plain.as_ref().filter(|_| is_insecure) else {

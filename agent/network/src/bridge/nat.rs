@@ -6,6 +6,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use ipnet::Ipv4Net;
+use meros_runtime::spawn::spawn_blocking;
 use nix::libc;
 use serde::{Deserialize, Serialize};
 
@@ -153,7 +154,7 @@ fn redirect_flows(keys: impl Iterator<Item = Key>) {
     let ports = Vec::from_iter(keys.filter(|it| it.0 == libc::IPPROTO_UDP).map(|it| it.1));
     if !ports.is_empty() {
         // Each call reads the kernel's whole table of connections, and no start must wait for that.
-        tokio::task::spawn_blocking(|| {
+        spawn_blocking(|| {
             ports.into_iter().for_each(|port| forget_udp_flows(port, None));
         });
     }

@@ -18,8 +18,8 @@ use meros_agent_network::{
     Opening, Table, Unanswered, for_containers, forget_udp_flows, release_forwarding, run_nft,
     turn_forwarding_on,
 };
+use meros_runtime::spawn::spawn_blocking;
 use meros_services::routes::Protocol;
-use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 use super::pool::Pool;

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_runtime::spawn::spawn;
 use meros_services::routes::Protocol;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -89,7 +90,7 @@ impl Proxy {
     }
 
     fn serve(&mut self, work: impl Future<Output = ()> + Send + 'static) {
-        self.serving = Some(AbortOnDropHandle::new(tokio::spawn(work)));
+        self.serving = Some(AbortOnDropHandle::new(spawn(work)));
     }
 }
 
@@ -123,7 +124,7 @@ async fn serve_tcp(listener: TcpListener, mut chooser: Chooser, connections: Arc
             continue;
         };
         let backends = chooser.backends(client.ip());
-        tokio::spawn(async move { (forward(stream, backends).await, permit).0 });
+        spawn(async move { (forward(stream, backends).await, permit).0 });
     }
 }
 
@@ -185,7 +186,7 @@ impl Flow {
         let socket = Arc::new(UdpSocket::bind((any, 0)).await?);
         socket.connect(backend).await?;
         let from_backend = Arc::clone(&socket);
-        let replies = tokio::spawn(async move {
+        let replies = spawn(async move {
             let mut datagram = Vec::with_capacity(u16::MAX.into());
             loop {
                 datagram.clear();

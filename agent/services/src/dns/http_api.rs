@@ -22,6 +22,7 @@ use meros_proto::versions::MEROS_VERSION;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::http::percent_decoded;
 use meros_runtime::server::{self, Connection};
+use meros_runtime::spawn::spawn;
 use meros_services::names::{MESOS_ZONE, below};
 use meros_services::records::{self, Data};
 use serde_json::{Value, json};
@@ -55,7 +56,7 @@ impl HttpApi {
             async move { Ok::<_, Infallible>(response(api.answer(request).await)) }
         });
         let browsers = BrowserPolicy::new(address.ip(), "localhost");
-        tokio::spawn(server::serve(listener, service, browsers, None, stopping));
+        spawn(server::serve(listener, service, browsers, None, stopping));
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ipnet::Ipv4Net;
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -196,7 +197,7 @@ impl Listeners {
             let _context = self.runtime.enter();
             let serving =
                 listener::serve(Arc::clone(&self.server), self.fallback.bind(own, self.port)?)?;
-            tokio::spawn(self.stopping.clone().run_until_cancelled_owned(serving));
+            spawn(self.stopping.clone().run_until_cancelled_owned(serving));
             self.addresses.insert(own.addr());
         }
         Ok(())

@@ -12,9 +12,9 @@ use meros_agent_core::task::PLUGIN_LABEL;
 use meros_plugin_host::protocol::{PrepareResponse, Task};
 use meros_plugin_host::{Host, Plugin};
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_runtime::sync::lock;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -192,7 +192,7 @@ impl Hook for TaskPlugins {
                 all.entry(name.clone()).or_default().insert(container.clone());
             });
             let release = Arc::clone(&self.0).release(name, container.clone());
-            tokio::spawn(self.0.done.clone().run_until_cancelled_owned(release));
+            spawn(self.0.done.clone().run_until_cancelled_owned(release));
         }
         Box::pin(std::future::ready(Ok(())))
     }

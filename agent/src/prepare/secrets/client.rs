@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_agent_containers::additions::SecretId;
 use meros_proto::link::{SecretAnswer, SecretRequest};
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use tokio::sync::{OnceCell, Semaphore, oneshot};
 
@@ -104,7 +105,7 @@ impl SecretClient {
         let mut cache = lock(&self.cache);
         if cache.values.is_empty() {
             let cache = Arc::clone(&self.cache);
-            tokio::spawn(async move {
+            spawn(async move {
                 tokio::time::sleep(CACHE_TIME).await;
                 *lock(&cache) = Cache::default();
             });

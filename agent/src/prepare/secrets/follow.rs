@@ -7,6 +7,7 @@ use meros_agent_containers::containerizer::Containerizer;
 use meros_agent_containers::runtimes::Runtimes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn_blocking;
 use meros_secrets::split_grant;
 use rustix::process::Signal;
 use tracing::{info, warn};
@@ -58,8 +59,7 @@ impl Follower {
     ) -> Result<bool, String> {
         let (value, version) = self.client.get(&followed.secret, known.clone()).await?;
         let file = followed.file.clone();
-        let replace =
-            async { tokio::task::spawn_blocking(move || folder::replace(&file, &value)).await? };
+        let replace = async { spawn_blocking(move || folder::replace(&file, &value)).await? };
         let is_changed = replace.await.map_err(|error| error.to_string())?;
         *known = Some(version);
         Ok(is_changed)

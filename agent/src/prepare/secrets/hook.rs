@@ -14,6 +14,7 @@ use meros_agent_containers::runtimes::Runtimes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use meros_secrets::{FileOptions, Reference, split_grant};
 use tokio_util::sync::CancellationToken;
@@ -157,7 +158,7 @@ impl Secrets {
                 followed,
                 versions.next().flatten(),
             );
-            AbortOnDropHandle::new(tokio::spawn(following))
+            AbortOnDropHandle::new(spawn(following))
         };
         let tasks = Vec::from_iter(state.followed.into_iter().map(follow));
         if !tasks.is_empty() {

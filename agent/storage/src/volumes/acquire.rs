@@ -7,6 +7,7 @@ use meros_agent_containers::containerizer::LaunchSpec;
 use meros_images::Seed;
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use meros_volume_link::confirmation::Step;
 use meros_volume_link::{Claim, Claimed, Created};
@@ -59,7 +60,7 @@ impl Volumes {
         for (volume, wish) in wishes {
             let (name, copies) = (wish.name.clone(), !wish.reference.nocopy);
             // A task of its own, so that a kill interrupts no step of a driver.
-            let opening = tokio::spawn(Arc::clone(self).open_for(wish));
+            let opening = spawn(Arc::clone(self).open_for(wish));
             let opened = stop.run_until_cancelled(opening).await.ok_or("it was killed")?;
             let opened = opened.unwrap_or_else(|panic| Err(panic.to_string()));
             let opened = opened.map_err(|why| format!("volume '{}': {why}", name.1))?;

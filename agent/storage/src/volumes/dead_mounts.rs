@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use meros_agent_base::mailbox::Mailbox;
 use meros_agent_core::Input;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use meros_volumes::Storage;
-use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 

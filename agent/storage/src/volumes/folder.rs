@@ -19,6 +19,7 @@ use std::{fs, io};
 use meros_agent_containers::additions::Mount;
 use meros_images::tree;
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use meros_runtime::{private, whole_file};
 use meros_volume_link as link;
@@ -217,7 +218,7 @@ impl Folder {
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
         let own = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&own)).await;
+        let done = spawn_blocking(move || work(&own)).await;
         done.map_err(io::Error::other).flatten().map_err(|error| error.to_string())
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use meros_volumes::Reference;
 
@@ -53,7 +54,7 @@ impl Volumes {
             needs_directory: purpose != Purpose::Backup,
         };
         // A task of its own, so that a client that leaves interrupts no step.
-        let opened = tokio::spawn(Arc::clone(self).open_for(wish)).await;
+        let opened = spawn(Arc::clone(self).open_for(wish)).await;
         Ok((user, opened.map_err(|panic| panic.to_string())??))
     }
 }

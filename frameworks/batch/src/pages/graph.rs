@@ -9,6 +9,7 @@ use meros_batch_core::Batch;
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::ParentResult;
 use meros_plugin_api::authz::Action::ViewRunSpec;
+use meros_runtime::spawn::spawn_blocking;
 use meros_service::http::ApiError;
 use meros_web::graph::{self, Edge, Node};
 use meros_web::{Page, Search, Table, show, url};
@@ -72,7 +73,7 @@ async fn render(
     jobs: Vec<Summary>,
     draw: impl FnOnce(&Dependencies) -> Markup + Send + 'static,
 ) -> Outcome<Markup> {
-    let drawn = tokio::task::spawn_blocking(move || draw(&Dependencies::between(jobs))).await;
+    let drawn = spawn_blocking(move || draw(&Dependencies::between(jobs))).await;
     drawn.map_err(|_| ApiError::overloaded().into())
 }
 

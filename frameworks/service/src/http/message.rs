@@ -11,6 +11,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use meros_proto::caller::Caller;
 use meros_proto::error_code::ERROR_HEADER;
 use meros_runtime::http::{self as shell_http, BodyError, Query, percent_decoded};
+use meros_runtime::spawn::spawn_blocking;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -218,7 +219,7 @@ impl From<ApiError> for Reply {
 pub async fn render(
     render: impl FnOnce() -> Result<Reply, ApiError> + Send + 'static,
 ) -> Result<Reply, ApiError> {
-    match tokio::task::spawn_blocking(render).await {
+    match spawn_blocking(render).await {
         Ok(reply) => reply,
         Err(error) => Err(ApiError::Message(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
     }

@@ -19,6 +19,7 @@ use meros_proto::caller::Caller;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::http::with_code;
 use meros_runtime::server::{self, Connection, Listener};
+use meros_runtime::spawn::spawn;
 use meros_runtime::tls::accept::Security;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -82,7 +83,7 @@ impl HttpServer {
             security,
             stop.clone(),
         );
-        Self { stop, server: Some(tokio::spawn(serving)) }
+        Self { stop, server: Some(spawn(serving)) }
     }
 
     /// Returns once what was asked is answered, or cut off. Nothing more is taken.

@@ -7,6 +7,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 use meros_runtime::http::{accepts_gzip, gzip};
+use meros_runtime::spawn::spawn_blocking;
 use warp::reply::{Reply as _, Response};
 
 use crate::http::{Body, Reply};
@@ -71,6 +72,6 @@ async fn compressed(body: Bytes) -> Bytes {
     if body.len() <= GZIP_INLINE_BYTES_MAX {
         return gzip(&body);
     }
-    let compressed = tokio::task::spawn_blocking(move || gzip(&body)).await;
+    let compressed = spawn_blocking(move || gzip(&body)).await;
     compressed.expect("compression into memory doesn't panic")
 }

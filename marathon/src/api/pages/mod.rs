@@ -16,6 +16,7 @@ mod waiting;
 use std::sync::Arc;
 
 use http::StatusCode;
+use meros_runtime::spawn::spawn_blocking;
 use meros_service::http::{ApiError, Reply, Request};
 use meros_web::{Page, Search};
 
@@ -43,10 +44,9 @@ pub(super) async fn answer(api: &Arc<Api>, request: &Request) -> Result<Reply, A
             search: Search::of(&request.query),
             request: request.clone(),
         };
-        let page = tokio::task::spawn_blocking(move || {
-            page(&cx).unwrap_or_else(|| Page::missing("app or group"))
-        })
-        .await;
+        let page =
+            spawn_blocking(move || page(&cx).unwrap_or_else(|| Page::missing("app or group")))
+                .await;
         page.map_err(|error| {
             ApiError::Message(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
         })

@@ -15,6 +15,7 @@ use meros_objects::kinds::backup::Backup;
 use meros_objects::kinds::volume::{Home, Status, Volume};
 use meros_objects::{Key, Object, Spec};
 use meros_restic::{Found, History, Repository, Snapshot, Work};
+use meros_runtime::spawn::spawn;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
@@ -50,7 +51,7 @@ pub(super) async fn restore(
     let agent = AgentName { id: home.id.clone(), hostname: home.hostname.clone() };
     let answer = json!(Restored { snapshot, agent });
     // A task of its own, so that a client that leaves doesn't leave the copy behind.
-    let ending = tokio::spawn(async move {
+    let ending = spawn(async move {
         let switched =
             once_unused(&objects, &key, |it| switch(it, &old, had_data, (&id, &home))).await;
         let clean_up = objects.change(|it| {

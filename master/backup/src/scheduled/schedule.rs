@@ -12,6 +12,7 @@ use meros_objects::kinds::pause::Pause;
 use meros_objects::{Event, Key, Table};
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
+use meros_runtime::spawn::spawn;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -115,7 +116,7 @@ pub(crate) async fn start_runs(backups: Arc<Backups>) {
             let changed = Arc::new(Notify::new());
             let task =
                 follow(Arc::clone(&backups), Arc::clone(&turns), key.clone(), Arc::clone(&changed));
-            (changed, AbortOnDropHandle::new(tokio::spawn(task)))
+            (changed, AbortOnDropHandle::new(spawn(task)))
         });
         changed.notify_one();
     };

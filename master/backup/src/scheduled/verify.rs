@@ -13,6 +13,7 @@ use meros_proto::time::Timestamp;
 use meros_restic::{Repository, Saved, Work};
 use meros_runtime::clock::Clock;
 use meros_runtime::private;
+use meros_runtime::spawn::spawn_blocking;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -93,7 +94,7 @@ async fn verify_cluster(term: &Term, name: &str, repository: Repository) -> Resu
         private::make_folder(&scratch).map_err(failed)?;
         restic.restore(&latest.snapshot, &scratch).await?;
         let file = tokio::fs::read(scratch.join(repository::CLUSTER_FILE)).await.map_err(failed)?;
-        let checking = tokio::task::spawn_blocking(move || crate::check(&file).map(drop));
+        let checking = spawn_blocking(move || crate::check(&file).map(drop));
         let checked = checking.await.map_err(|panic| panic.to_string())?;
         checked.map_err(|why| format!("snapshot {}: {why}", latest.snapshot))?;
         Ok(latest)

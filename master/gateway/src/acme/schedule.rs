@@ -9,6 +9,7 @@ use meros_master_routing::orders::{self, Order, Upkeep};
 use meros_master_term::objects::{ObjectError, Transaction, until_resumed};
 use meros_objects::kinds::acme::{AcmeAccount, AcmeCertificate, OrderStatus};
 use meros_objects::{Key, Object};
+use meros_runtime::spawn::spawn_blocking;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -37,7 +38,7 @@ pub(crate) async fn keep_certificates(gateways: Arc<Gateways>) {
             running.remove(&ended.unwrap_or_default());
         }
         let (snapshot, busy) = (gateways.snapshot(), running.clone());
-        let Ok(mut plan) = tokio::task::spawn_blocking(move || snapshot.plan(&busy)).await else {
+        let Ok(mut plan) = spawn_blocking(move || snapshot.plan(&busy)).await else {
             return;
         };
         for order in plan.orders {

@@ -12,6 +12,7 @@ use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::{Action, Object};
 use meros_runtime::client::role;
+use meros_runtime::spawn::spawn;
 use meros_web::Changes;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
@@ -49,7 +50,7 @@ fn others(api: &Api, request: &Request) -> impl stream::Stream<Item = Bytes> + S
     let (client, mut changes) = mpsc::channel(1);
     let frameworks = [MARATHON, BATCH].map(|name| ask_framework(api, request, name, Changes::PATH));
     let ((), mut objects) = api.objects.subscribe(|_| ());
-    tokio::spawn(async move {
+    spawn(async move {
         let client = &client;
         let frameworks = frameworks.into_iter().flatten().map(|sending| async move {
             let Ok(answer) = sending.await else { return };

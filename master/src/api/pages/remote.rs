@@ -6,6 +6,7 @@ use http_body_util::{BodyExt as _, Limited};
 use maud::{Markup, html};
 use meros_master_term::directory::{BATCH, MARATHON};
 use meros_master_term::request::Request;
+use meros_runtime::spawn::spawn_blocking;
 use meros_web::url;
 use serde_json::Value;
 
@@ -72,7 +73,7 @@ async fn get(api: &Api, request: &Request, name: &str, path: &str) -> Result<Val
         body.map(|it| it.to_bytes()).map_err(|error| error.to_string())
     };
     let body = tokio::time::timeout(TIMEOUT, exchange).await.map_err(|_| "no answer")??;
-    let parsed = tokio::task::spawn_blocking(move || serde_json::from_slice(&body).ok()).await;
+    let parsed = spawn_blocking(move || serde_json::from_slice(&body).ok()).await;
     parsed.ok().flatten().ok_or_else(|| "not JSON".to_owned())
 }
 

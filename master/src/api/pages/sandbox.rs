@@ -17,6 +17,7 @@ use meros_plugin_api::authz::Action;
 use meros_proto::task_state;
 use meros_runtime::client::role::{self, Answer, Peer, RoleClient};
 use meros_runtime::files::growth;
+use meros_runtime::spawn::spawn;
 use meros_web::{show, url};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -49,7 +50,7 @@ pub(super) async fn output(cx: Context) -> Result<Response, Rejection> {
     drop(cx);
     let first = sandbox.piece(file, wanted).await?;
     let (client, pieces) = mpsc::channel(1);
-    tokio::spawn(async move {
+    spawn(async move {
         tokio::select! {
             _ = sandbox.follow(file, first, &client) => {}
             () = client.closed() => {}
@@ -81,7 +82,7 @@ pub(super) fn outputs(cx: &Context) -> Response {
         }
     }));
     let closed = cx.api.connections.closed.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         tokio::select! {
             _ = tokio::time::timeout(RESPONSE_MAX, futures_util::future::join_all(followers)) => {}
             () = client.closed() => {}

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_master_raft::RequestError;
 use meros_master_store::{LeaseId, Limits, Op, Refused, Usage};
+use meros_runtime::spawn::spawn_blocking;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::database_transfer;
@@ -135,7 +136,7 @@ impl StoreHandle {
             })?;
             Ok(chunks)
         };
-        tokio::task::spawn_blocking(copy).await?.inspect_err(|_| self.report_failed_read())
+        spawn_blocking(copy).await?.inspect_err(|_| self.report_failed_read())
     }
 
     /// Has the store stop if its database is damaged.

@@ -12,6 +12,7 @@ use meros_master_raft::PersistedState;
 use meros_master_store::Limits;
 use meros_proto::raft::Member;
 use meros_runtime::private;
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_runtime::whole_file;
 use meros_runtime::work_dir::WorkDir;
 use tokio::sync::oneshot;
@@ -79,7 +80,7 @@ pub async fn open(
         }
         started => started?,
     };
-    tokio::spawn(members::follow(registry, handle.node()));
+    spawn(members::follow(registry, handle.node()));
     Ok((handle, ended))
 }
 
@@ -176,7 +177,7 @@ pub(super) fn start(
     thread::Builder::new().name("store".to_owned()).spawn(run).map_err(StoreError::Thread)?;
 
     let (report, ended) = oneshot::channel();
-    tokio::spawn(async move {
+    spawn(async move {
         let result = tokio::select! {
             result = &mut worker_result => result.unwrap_or(Err(StoreError::Died)),
             why = node.ended() => {
@@ -190,7 +191,7 @@ pub(super) fn start(
             }
         };
         node.stop().await;
-        let joined = tokio::task::spawn_blocking(|| group.join()).await;
+        let joined = spawn_blocking(|| group.join()).await;
         joined.expect("waiting does not panic").expect("the group's thread catches its panics");
         let _ = report.send(result);
     });

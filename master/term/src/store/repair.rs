@@ -21,7 +21,7 @@ use meros_integrity::Damage;
 use meros_master_raft::PersistedState;
 use meros_proto::raft::Member;
 use meros_proto::raft::entry::Payload;
-use tokio::task::spawn_blocking;
+use meros_runtime::spawn::spawn_blocking;
 use tracing::{error, info, warn};
 
 use super::database::StoreError;

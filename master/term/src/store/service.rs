@@ -15,6 +15,7 @@ use meros_proto::state::{
     WatchResponse, commit_response,
 };
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_runtime::tls::Party;
 use prost::Message;
 use tokio::sync::watch;
@@ -108,7 +109,7 @@ impl StateStore for StoreService {
         let turn = self.allowances.admit(&self.handle, request.get_ref()).await?;
         let (handle, request) = (self.handle.clone(), request.into_inner());
         // The turn lasts until the transaction is applied, also if the client hangs up.
-        let committing = tokio::spawn(async move {
+        let committing = spawn(async move {
             let result = commit(&handle, principal, request).await;
             drop(turn);
             result
@@ -270,7 +271,7 @@ pub(super) async fn read_from<T: Send + 'static>(
     read: impl FnOnce(redb::ReadTransaction) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, Status> {
     let database = handle.shared.database();
-    let reading = tokio::task::spawn_blocking(move || read(database.read()?));
+    let reading = spawn_blocking(move || read(database.read()?));
     let result = reading.await.map_err(|error| Status::internal(error.to_string()))?;
     result.map_err(|unread| match unread {
         ReadError::OutOfReach { .. } => Status::out_of_range(unread.to_string()),

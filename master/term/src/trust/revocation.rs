@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meros_master_core::registry::Revoked;
 use meros_runtime::server::Connection;
+use meros_runtime::spawn::spawn;
 use meros_runtime::tls::Party;
 use tokio::sync::watch;
 
@@ -19,7 +20,7 @@ impl Revocations {
     pub fn watch(&self, connection: &Connection) {
         let Some(holder) = agent_holder(connection).map(Arc::<str>::from) else { return };
         let (mut revoked, cut) = (self.0.clone(), connection.cut.clone());
-        tokio::spawn(cut.clone().run_until_cancelled_owned(async move {
+        spawn(cut.clone().run_until_cancelled_owned(async move {
             if revoked.wait_for(|revoked| revoked.contains_key(&*holder)).await.is_ok() {
                 cut.cancel();
             }

@@ -13,9 +13,9 @@ use meros_images::Seed;
 use meros_plugin_api::container_runtime::{ContainerLaunch, PersistentVolume, VolumeKind};
 use meros_plugin_api::daemon_access::{DaemonAccess, FileKind};
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn_blocking;
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 
 use super::Container;
 use crate::daemon::Refusal;

@@ -6,7 +6,7 @@ use futures_util::{Stream, StreamExt};
 use meros_plugin_api::container_runtime::Output;
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
-use tokio::task::spawn_blocking;
+use meros_runtime::spawn::spawn_blocking;
 use tracing::warn;
 
 use super::files::Files;

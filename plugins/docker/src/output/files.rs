@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use meros_plugin_api::container_runtime::Output;
 use meros_proto::time::Timestamp;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::task_output::{OutputFile, STREAMS};
 use tracing::warn;
 
@@ -19,7 +20,7 @@ const TAIL_BYTES: u64 = 64 << 10;
 pub(crate) async fn create(sandbox: &Path) {
     let sandbox = sandbox.to_owned();
     let create = move || Files::open(&sandbox).map(drop);
-    let created = tokio::task::spawn_blocking(create).await;
+    let created = spawn_blocking(create).await;
     if let Err(error) = created.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
         warn!(%error, "the files for the container's output can't be created");
     }

@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream;
 use meros_plugin_api::container_runtime::Output;
 use meros_proto::time::Timestamp;
+use meros_runtime::spawn::spawn_blocking;
 use tracing::warn;
 
 use super::copy;
@@ -93,7 +94,7 @@ async fn catch_up(daemon: &Daemon, name: &str, sandbox: &Path) -> Result<Both<Ke
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
-    let done = tokio::task::spawn_blocking(work).await.map_err(|panic| panic.to_string())?;
+    let done = spawn_blocking(work).await.map_err(|panic| panic.to_string())?;
     done.map_err(|error| error.to_string())
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, thread};
 
+use meros_runtime::spawn::spawn_blocking;
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::io::Errno;
 use tokio::io::AsyncReadExt;
@@ -111,7 +112,7 @@ impl Watcher {
             Some(inotify) => inotify.read(&mut [0; 4_096]).await.map(drop).ok()?,
             None => tokio::time::sleep(WITHOUT_INOTIFY).await,
         }
-        let listing = tokio::task::spawn_blocking(move || {
+        let listing = spawn_blocking(move || {
             thread::sleep(SETTLING);
             if let Some(inotify) = &self.inotify {
                 while rustix::io::read(inotify, &mut [0_u8; 4_096]).is_ok() {}

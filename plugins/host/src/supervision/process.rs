@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use meros_runtime::private;
+use meros_runtime::spawn::spawn;
 use rustix::fs::{CWD, Mode};
 use rustix::process::{self, Pid, PidfdFlags, Signal};
 use serde::{Deserialize, Serialize};
@@ -144,7 +145,7 @@ impl Process {
         if self.output.is_none()
             && let Ok(pipe) = pipe::OpenOptions::new().open_receiver(self.folder.join(OUTPUT))
         {
-            self.output = Some(AbortOnDropHandle::new(tokio::spawn(output::forward(pipe, log))));
+            self.output = Some(AbortOnDropHandle::new(spawn(output::forward(pipe, log))));
         }
     }
 

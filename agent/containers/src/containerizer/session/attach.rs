@@ -8,6 +8,7 @@ use meros_agent_base::sandbox::logs;
 use meros_launcher::pidfd;
 use meros_plugin_api::container_runtime::{Output, Session};
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn;
 use rustix::fs::{Mode, OFlags, inotify};
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
 use tokio::fs::File;
@@ -37,7 +38,7 @@ impl Containerizer {
         let (follower, stdin) = (Follower::open(sandbox)?, open_input(&live)?);
         let (mut session, end) = Session::open();
         session.input = session.input.filter(|_| stdin.is_some());
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::select! {
                 _ = follower.copy(&live, &end.output) => {}
                 () = end.output.closed() => {}

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use meros_plugin_api::container_runtime::{ExecCommand, Output, Session, SessionEnd};
 use meros_proto::ids::ContainerId;
 use meros_runtime::process_tree::kill_descendants;
+use meros_runtime::spawn::spawn;
 use rustix::fs::{Mode, OFlags};
 use rustix::pipe::{PipeFlags, pipe_with};
 
@@ -48,7 +49,7 @@ impl Containerizer {
         };
         let live = self.launch_private(LaunchSpec { container: id.clone(), nesting, ..spec });
         let (session, end) = Session::open();
-        tokio::spawn(self.clone().serve(id, [parent, Arc::clone(&live)], descriptors, end));
+        spawn(self.clone().serve(id, [parent, Arc::clone(&live)], descriptors, end));
         live.started().await.map(|()| (session, live))
     }
 

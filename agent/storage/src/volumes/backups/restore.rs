@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 
 use meros_images::{owner, tree};
 use meros_restic::{Restic, Saved};
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::{private, whole_file};
 use meros_volume_link as link;
 
@@ -24,7 +25,7 @@ impl Drop for Stage {
     fn drop(&mut self) {
         let path = self.0.path.clone();
         // After a failure, the next agent sweeps it.
-        tokio::task::spawn_blocking(move || tree::remove(&path));
+        spawn_blocking(move || tree::remove(&path));
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use meros_images::owner;
 use meros_restic::{Backup, Contents, History, Outcome, Policy, Restic, Saved, Snapshot};
+use meros_runtime::spawn::spawn;
 use meros_volumes::Reference;
 use tokio_util::sync::CancellationToken;
 
@@ -84,7 +85,7 @@ impl Volumes {
         // A task of its own, so that the command after it also runs if the leader leaves.
         let (own, stop) = (Arc::clone(self), CancellationToken::new());
         let _stops = stop.clone().drop_guard();
-        let saving = tokio::spawn(async move {
+        let saving = spawn(async move {
             let _claim = user;
             (own.save_quiesced(&attempt, &stop).await, attempt, turn)
         });

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::Stdio;
 
+use meros_runtime::spawn::spawn_blocking;
 use rustix::io::Errno;
 use rustix::mount::UnmountFlags;
 use tokio::time::timeout;
@@ -44,7 +45,7 @@ impl Driver for Nfs<'_> {
             unless_missing(std::fs::remove_dir(point)).map(drop)
         };
         Box::pin(async {
-            let detached = timeout(STEP_WAIT_MAX, tokio::task::spawn_blocking(detach)).await;
+            let detached = timeout(STEP_WAIT_MAX, spawn_blocking(detach)).await;
             let detached = detached.map_err(|_| "the unmount hangs")?;
             detached.map_err(std::io::Error::other).flatten().map_err(|it| format!("unmount: {it}"))
         })

@@ -19,6 +19,7 @@ use meros_images::Seed;
 use meros_proto::ids::AgentId;
 use meros_proto::recordio::Decoder;
 use meros_runtime::client::role::{Answer, Peer, RoleClient, pieces};
+use meros_runtime::spawn::spawn;
 use meros_volume_link::move_report::Progress;
 use meros_volume_link::{Move, Target, Ticket, Volume};
 use tokio::sync::{Semaphore, mpsc};
@@ -73,9 +74,7 @@ impl Volumes {
                     let (volumes, client, volume) =
                         (Arc::clone(self), client.clone(), volume.unwrap_or_default());
                     let copy = Volume { id, spec: String::new(), ..volume.clone() };
-                    AbortOnDropHandle::new(tokio::spawn(
-                        Departure { volumes, client, volume, copy }.run(),
-                    ))
+                    AbortOnDropHandle::new(spawn(Departure { volumes, client, volume, copy }.run()))
                 });
             }
             if duties.changed().await.is_err() {

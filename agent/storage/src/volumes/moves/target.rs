@@ -12,6 +12,7 @@ use meros_agent_containers::transfer::{PIECE_BYTES, Reader, Writer};
 use meros_archive::changes::{is_broken, receive};
 use meros_proto::recordio;
 use meros_runtime::private;
+use meros_runtime::spawn::spawn;
 use meros_volume_link::move_report::Progress;
 use meros_volume_link::{Move, Ticket, Volume};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -40,12 +41,12 @@ impl Volumes {
         let (own, heartbeats, (fail, failed)) =
             (Arc::clone(self), output.clone(), oneshot::channel());
         // A task of its own, so that the folder stays locked until its thread has ended.
-        tokio::spawn(async move {
+        spawn(async move {
             if own.alone_in(&id, own.take_copy(&ticket, input, output)).await.is_none() {
                 let _ = fail.send(());
             }
         });
-        tokio::spawn(async move {
+        spawn(async move {
             let reading = async {
                 while let Some(piece) = body.next().await {
                     // It fails while a failure is being reported.

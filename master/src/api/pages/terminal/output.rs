@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use meros_runtime::spawn::spawn_blocking;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -74,7 +75,7 @@ pub(super) async fn show(
         }
         let size = *sizes.borrow_and_update();
         // A panic of the emulator ends only this terminal.
-        let turn = tokio::task::spawn_blocking(move || {
+        let turn = spawn_blocking(move || {
             let drawn = draw(&mut screen, &mut backlog, size);
             (screen, backlog, drawn)
         });

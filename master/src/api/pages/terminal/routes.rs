@@ -9,6 +9,7 @@ use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_plugin_api::authz::Action;
 use meros_proto::v1::TaskState;
+use meros_runtime::spawn::spawn;
 use serde_json::json;
 use tokio::sync::mpsc;
 use warp::reply::Response;
@@ -39,7 +40,7 @@ pub(in crate::api::pages) async fn open(
     let session = Session::add(&request, command, size)?;
     let source = session.command.start(&api, &request, size).await?;
     let (client, lines) = mpsc::channel(1);
-    tokio::spawn(async move {
+    spawn(async move {
         let serve = async {
             client.send(format!("{}\n", json!({"session": session.id}))).await.ok()?;
             let last = match output::show(source, &session, &client).await {

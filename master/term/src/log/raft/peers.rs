@@ -13,6 +13,7 @@ use meros_master_raft::MemberId;
 use meros_proto::raft::raft_link_client::RaftLinkClient;
 use meros_proto::raft::{Frame, Member, Message, Opening, Snapshot, frame};
 use meros_proto::versions::hello;
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::tls::connect::MasterConnector;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -131,7 +132,7 @@ async fn send_snapshot(
     let mut answers = connect(connector, address, queued).await?;
     let outline = Snapshot { data: Bytes::new(), ..snapshot.clone() };
     let chunks = frames.clone();
-    let sending = tokio::task::spawn_blocking(move || {
+    let sending = spawn_blocking(move || {
         transfer.send(&snapshot, &mut |chunk| {
             let frame = Frame { frame: Some(frame::Frame::SnapshotPiece(chunk)) };
             chunks.blocking_send(frame).map_err(|_| io::Error::other("the stream ended"))

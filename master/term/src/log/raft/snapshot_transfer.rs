@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meros_proto::raft::Snapshot;
-use tokio::task::spawn_blocking;
+use meros_runtime::spawn::spawn_blocking;
 
 /// Larger data is split into chunks of this size.
 const CHUNK_BYTES_MAX: usize = 1 << 20;

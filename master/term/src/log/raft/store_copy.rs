@@ -12,6 +12,7 @@ use meros_master_raft::MemberId;
 use meros_proto::raft::raft_link_client::RaftLinkClient;
 use meros_proto::raft::{Frame, Member, Opening, Snapshot, frame};
 use meros_proto::versions::{self, hello};
+use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::tls::connect::MasterConnector;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -84,7 +85,7 @@ pub(super) fn send(
     info!(address = from.address, "sending a copy of the store to a master with a damaged one");
     let (frames, queued) = mpsc::channel(CHUNKS_MAX);
     let transfer = store.inbox().snapshot_transfer();
-    tokio::task::spawn_blocking(move || {
+    spawn_blocking(move || {
         let send = |frame| {
             let sent = frames.blocking_send(Ok(Frame { frame: Some(frame) }));
             sent.map_err(|_| io::Error::other("the stream ended"))

@@ -12,6 +12,7 @@ use meros_agent_network::{Access, Bridge, TableGuard};
 use meros_agent_services::Resolver;
 use meros_launcher::setup::SetupStep;
 use meros_proto::containers::DEFAULT_BRIDGE;
+use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
 use tracing::warn;
 
@@ -140,7 +141,7 @@ impl Networks {
             let proxy = proxy
                 .map_err(|error| io::Error::other(format!("listen on port {host}: {error}")))?;
             // It ends with the container.
-            tokio::spawn(proxy.guarded_by(self.resolver.private_ports().clone()).run());
+            spawn(proxy.guarded_by(self.resolver.private_ports().clone()).run());
         }
         Ok(())
     }
