@@ -173,6 +173,7 @@ fn pass_on_signals(keepers: BTreeMap<Role, Keeper>) -> Result<impl Future<Output
 
 impl Keeper {
     fn spawn(role: Role, program: &Path) -> Self {
+        // The signals that root sends while a role starts or stops bound the queue.
         let (orders, received) = mpsc::unbounded_channel();
         let process = Process {
             role,

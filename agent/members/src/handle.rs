@@ -109,6 +109,7 @@ impl Opened {
         let claim = sharing.and_then(SharedNetworks::take_claim).map_or_else(Claim::take, Ok)?;
         let (journal, entries) = Journal::open(&directory.join(JOURNAL))?;
         let ledger = Ledger::recover(entries);
+        // The host's containers bound the queue: each causes a few orders while a batch is applied.
         let (sender, orders) = mpsc::unbounded_channel();
         let repairs = sender.clone();
         let kernel = ClusterNetwork::open(Config {

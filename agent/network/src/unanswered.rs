@@ -24,6 +24,7 @@ impl Unanswered {
     /// Doesn't wait. Call it once no rule leads to the backend.
     pub fn forget(&mut self, backend: SocketAddr) {
         let sender = self.0.get_or_insert_with(|| {
+            // The backends that leave during one round bound the queue: the next takes them all.
             let (sender, backends) = channel();
             let thread = std::thread::Builder::new().name("unanswered".to_owned());
             let _ = thread.spawn(move || forget_in_rounds(&backends));

@@ -136,6 +136,7 @@ impl Checker {
         (containerizer, runtimes): (Containerizer, Runtimes),
         answers: mpsc::UnboundedSender<Input>,
     ) -> (Self, CheckerHandle) {
+        // The tasks' checks bound the queue: the core asks again only after an answer or a timeout.
         let (sender, requests) = mpsc::unbounded_channel();
         let checker = Self {
             host,

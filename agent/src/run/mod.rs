@@ -132,6 +132,7 @@ async fn run_role(
     // The core's inbox exists once it runs, and it runs once its effects can be carried out: the
     // link's task gets its way in afterwards.
     let (stopped, mut has_stopped) = oneshot::channel();
+    // The core's orders bound the queue: it has their results, and the runtimes' events of containers.
     let (tell, told) = mpsc::unbounded_channel();
     let authority = masters.authority();
     let (link, link_handle) =

@@ -386,6 +386,7 @@ impl Session {
         const QUEUE: usize = 16;
         let (input, input_end) = mpsc::channel(QUEUE);
         let (output_end, output) = mpsc::channel(QUEUE);
+        // The runtime has to bound the queue, by reading it also while the terminal takes no input.
         let (resize, resize_end) = mpsc::unbounded_channel();
         let (exit_end, exit) = oneshot::channel();
         let session = Self { input: Some(input), output, resize, exit };

@@ -26,6 +26,7 @@ pub(crate) struct Removals(mpsc::UnboundedSender<(Instant, String)>);
 impl Removals {
     /// The future removes them, as long as it is polled.
     pub(crate) fn new(daemon: Arc<Daemon>) -> (Self, impl Future<Output = ()> + Send) {
+        // The daemon's ended containers bound the queue.
         let (sender, names) = mpsc::unbounded_channel();
         (Self(sender), run(daemon, names))
     }

@@ -20,6 +20,7 @@ pub(super) struct Cleaner {
 
 impl Cleaner {
     pub(super) fn start(provisioner: Arc<Provisioner>) -> io::Result<Self> {
+        // The disk bounds the queue: each entry is an ended container whose files are still there.
         let (queue, ended) = mpsc::channel();
         let work =
             move || ended.iter().for_each(|(id, state, _done)| provisioner.release(&id, &state));

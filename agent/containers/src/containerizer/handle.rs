@@ -43,6 +43,7 @@ impl Containerizer {
     pub async fn start(
         config: ContainerizerConfig,
     ) -> Result<(Self, Vec<Found>, mpsc::Receiver<ContainerEvent>), StartError> {
+        // The host's containers bound the queue: each causes a few requests.
         let (requests, received) = mpsc::unbounded_channel();
         let (events, reported) = mpsc::channel(EVENT_QUEUE);
         let (actor, found) = Actor::start(config, received, events).await?;

@@ -51,7 +51,7 @@ pub(crate) fn start(
     orders: UnboundedReceiver<Order>,
     running: TaskTrackerToken,
 ) -> io::Result<()> {
-    let (failure, failed) = std::sync::mpsc::channel();
+    let (failure, failed) = std::sync::mpsc::sync_channel(1);
     std::thread::Builder::new().name("gateway".to_owned()).spawn(move || {
         match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => {

@@ -55,7 +55,7 @@ pub(super) struct Expected {
 impl Guard {
     /// What is changed through the sockets with the ports `own` is no loss.
     pub(super) fn start(table: Table, own: [u32; 2], on_loss: OnLoss) -> io::Result<Self> {
-        let (sender, receiver) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let (_running, stopped) = oneshot::channel::<()>();
         std::thread::Builder::new().name("network-guard".to_owned()).spawn(move || {
             match tokio::runtime::Builder::new_current_thread().enable_all().build() {

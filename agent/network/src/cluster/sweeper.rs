@@ -34,6 +34,7 @@ enum Leftover {
 
 impl Sweeper {
     pub(super) fn start() -> io::Result<Self> {
+        // The changes during one round bound the queue: the next takes them all.
         let ((sender, receiver), netlink) = (channel(), Netlink::open()?);
         let thread = std::thread::Builder::new().name("network-sweeper".to_owned());
         thread.spawn(move || sweep(&receiver, &netlink))?;

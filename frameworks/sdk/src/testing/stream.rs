@@ -16,6 +16,7 @@ pub(super) struct Stream {
 impl Stream {
     /// Also returns the receiver for the response's body.
     pub(super) fn open(id: String, encoding: Encoding) -> (Self, mpsc::UnboundedReceiver<Bytes>) {
+        // Only the test bounds the queue, so that it can send events without waiting.
         let (chunks, body) = mpsc::unbounded_channel();
         (Self { id, encoding, chunks }, body)
     }

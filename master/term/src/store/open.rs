@@ -145,6 +145,7 @@ pub(super) fn start(
     let database = folder.join(DATABASE);
     let replica = Replica::open(&database, limits.clone())?;
     let shared = Arc::new(Shared::new(&replica));
+    // The memory that each call reserves in `StoreHandle` bounds the queue.
     let (inputs, received) = channel();
     let state_machine = StoreStateMachine::new(inputs.clone(), &shared, database.clone());
     let mut gap = None;
