@@ -119,6 +119,15 @@ class Faults(unittest.TestCase):
             wait_for(who, follows, QUICKLY)
             self.report(f"{who}: {time.monotonic() - elected:.1f} s after the election")
 
+    def test_an_agent_with_a_network_and_a_volume_has_three_connections_to_masters(self):
+        def connections(host):
+            pid = host.children(SETUP)["agent"]
+            return host.run("ss -Htnp state established dport = :5050").count(f"pid={pid},")
+
+        self.cluster.meros("job", "run", "--image=busybox", "--network=default", "-v", "counted:/data", "--", "touch", "/data/file")
+        # The link with the leader's streams, the wait for a successor, and the endpoints.
+        wait_for("three connections", lambda: {connections(host) for host in self.cluster.agents} == {3})
+
     def test_each_team_sees_only_its_own(self):
         for team, other in (("shop", "blog"), ("blog", "shop")):
             owners = {it["id"].split("/")[1] for it in self.cluster.read("/v2/apps", team)["apps"]}
