@@ -248,7 +248,8 @@ async fn marathons_of_one_name_elect_one_leader_and_a_restart_takes_over_at_once
     assert_eq!(leader(&first.api, "").await, format!("vm:{port}"));
     let second = start("127.0.0.12", &port).await;
     // The second waits for an election before it answers, and has only its own name to forward to.
-    assert_eq!(second.api.send(Method::GET, "/v2/leader", "").await.status, 502);
+    let refused = second.api.send(Method::GET, "/v2/leader", "").await;
+    assert_eq!((refused.status, refused.header("meros-error")), (502, "no-leader"));
     assert!(!second.process.stderr().contains("this Marathon leads"));
     second.stop().await;
     first.process.signal(Signal::KILL);
@@ -274,6 +275,7 @@ async fn a_request_that_a_standby_forwards_to_a_silent_marathon_ends_with_its_le
     );
     // Only the read may be repeated without a look.
     assert_eq!((read.status, change.status), (502, 504), "{read:?} {change:?}");
+    assert_eq!(change.header("meros-error"), "leader-silent");
     silent.process.signal(Signal::KILL);
     standby.stop().await;
     roles.stop().await;

@@ -337,7 +337,8 @@ async fn without_a_majority_masters_report_no_leader() {
     })
     .await;
     let call = json!({"type": "GET_STATE"});
-    assert_eq!(last.api.post("/api/v1", &call).await.status, 503);
+    let refused = last.api.post("/api/v1", &call).await;
+    assert_eq!((refused.status, refused.header("meros-error")), (503, "no-leader"));
     last.api.send(Method::GET, "/health", "").await.expect(200);
     last.stop_allowing(CHANGING).await;
 }

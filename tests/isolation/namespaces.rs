@@ -198,6 +198,7 @@ async fn a_group_is_adopted_kept_within_its_quota_and_removed_with_its_jobs() {
     assert_contains(&meros(create).await, "would take over 1 app or pod, 1 job");
     let raw = master.put("/objects/namespaces/shop", &json!({})).await;
     assert_contains(&raw.text, "would take over apps or pods in /shop");
+    assert_eq!(raw.header("meros-error"), "would-take-over");
     let preview = meros(&format!("{create} --adopt")).await;
     assert!(
         preview.contains("/shop/web restarts in the role shop") && preview.ends_with(" 1"),
