@@ -38,6 +38,7 @@ pub mod repair;
 pub mod required;
 pub mod wire;
 
+pub mod abilities;
 pub mod attributes;
 pub mod containers;
 pub mod docker_devices;

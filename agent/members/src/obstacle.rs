@@ -1,6 +1,7 @@
 //! Finds out why new members would fail on this host, so that frameworks start them elsewhere.
 
 use meros_agent_network::ClusterNetwork;
+use meros_proto::abilities::Ability;
 use meros_proto::versions::RUNTIME_FEATURE_CHARS_MAX;
 use tokio::sync::watch;
 
@@ -43,7 +44,8 @@ impl Obstacle {
 
 /// The master would drop a longer one.
 fn entry(why: &str) -> String {
-    let mut entry = format!("network-outage=the cluster network takes no new member there: {why}");
+    let mut entry = Ability::NetworkOutage
+        .with_text(&format!("the cluster network takes no new member there: {why}"));
     while entry.len() > RUNTIME_FEATURE_CHARS_MAX {
         entry.pop();
     }

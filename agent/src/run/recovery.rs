@@ -10,6 +10,7 @@ use meros_agent_core::input::Found;
 use meros_agent_core::record::Record;
 use meros_agent_core::{Agent, Input};
 use meros_plugin_api::Plugins;
+use meros_proto::abilities::Ability;
 use meros_proto::containers::{RuntimeKind, SEE_DOCTOR};
 use meros_proto::docker_options::architecture_of;
 use meros_proto::ids::ContainerId;
@@ -65,18 +66,20 @@ pub(super) fn runtime_features(
     let kinds = config.runtimes(plugins.container_runtimes.iter().map(|one| one.kind()));
     let is_root = rustix::process::geteuid().is_root();
     let has = [
-        (kinds.contains(&RuntimeKind::Mesos), "commands"),
-        (runs_images(), "images"),
+        (kinds.contains(&RuntimeKind::Mesos), Ability::Commands.name()),
+        (runs_images(), Ability::Images.name()),
         (true, meros_volumes::AGENT_RUNTIME),
-        (kinds.contains(&RuntimeKind::Docker), "docker"),
+        (kinds.contains(&RuntimeKind::Docker), Ability::Docker.name()),
         (config.networks.cluster_network, meros_namespaces::CLUSTER_NETWORK),
         (config.switch_user || !is_root, meros_namespaces::CONFINES),
         (true, meros_namespaces::CONFINES_FETCHES),
         (config.containers.userns_remap.is_some() || !is_root, meros_namespaces::MAPS_ROOT),
     ];
     let has = has.into_iter().filter(|(has, _)| *has).map(|(_, name)| name.to_owned());
-    let architecture = architecture_of(std::env::consts::ARCH).map(|it| format!("arch={it}"));
-    let obstacle = Privileges::obstacle().map(|why| format!("obstacle={why} {SEE_DOCTOR}"));
+    let architecture =
+        architecture_of(std::env::consts::ARCH).map(|it| Ability::Arch.with_text(it));
+    let obstacle = Privileges::obstacle()
+        .map(|why| Ability::Obstacle.with_text(&format!("{why} {SEE_DOCTOR}")));
     let cgroups = containerizer.cgroups();
     let lacking =
         ["cpu", "hugetlb", "io", "pids"].into_iter().filter(|it| cgroups.version(it).is_none());
@@ -85,13 +88,12 @@ pub(super) fn runtime_features(
     let networks = networks.chain(cni_networks.iter().copied());
     let forbidden = plugins.container_runtimes.iter().flat_map(|it| it.forbidden());
     let lists = [
-        format!("lacks={}", Vec::from_iter(lacking).join(",")),
-        format!("networks={}", Vec::from_iter(networks).join(",")),
-        format!("root-only={}", Vec::from_iter(root_options(config)).join(",")),
-        format!("forbids={}", Vec::from_iter(forbidden).join(",")),
+        Ability::Lacks.with_list(lacking),
+        Ability::Networks.with_list(networks),
+        Ability::RootOnly.with_list(root_options(config)),
+        Ability::Forbids.with_list(forbidden),
     ];
-    let cni =
-        (!cni_networks.is_empty()).then(|| format!("cni-networks={}", cni_networks.join(",")));
+    let cni = (!cni_networks.is_empty()).then(|| Ability::CniNetworks.with_list(cni_networks));
     // A list that the master has cut would rule the agent out for the wrong tasks.
     let lists = lists.into_iter().chain(cni).filter(|it| it.len() <= RUNTIME_FEATURE_CHARS_MAX);
     let all = has.chain(architecture).chain(obstacle).chain(lists);

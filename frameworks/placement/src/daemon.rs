@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_proto::abilities::Ability;
 use meros_proto::docker_mounts::{Mount, MountKind, Volume};
 use meros_proto::docker_values::fields;
 use meros_proto::v1;
@@ -35,12 +36,12 @@ impl Kind {
     const ALL: [Self; 4] = [Self::Network, Self::VolumeDriver, Self::LogDriver, Self::Runtime];
 
     /// The beginning of its entry in an agent's runtimes, and its name for people.
-    fn words(self) -> (&'static str, &'static str) {
+    fn words(self) -> (Ability, &'static str) {
         match self {
-            Self::Network => ("docker-networks=", "network"),
-            Self::VolumeDriver => ("docker-volume-drivers=", "volume driver"),
-            Self::LogDriver => ("docker-log-drivers=", "log driver"),
-            Self::Runtime => ("docker-runtimes=", "OCI runtime"),
+            Self::Network => (Ability::DockerNetworks, "network"),
+            Self::VolumeDriver => (Ability::DockerVolumeDrivers, "volume driver"),
+            Self::LogDriver => (Ability::DockerLogDrivers, "log driver"),
+            Self::Runtime => (Ability::DockerRuntimes, "OCI runtime"),
         }
     }
 
@@ -76,8 +77,8 @@ impl Kind {
 impl Inventory {
     pub(crate) fn parse(entries: &[String]) -> Self {
         let list = |kind: Kind| {
-            let names = entries.iter().find_map(|it| it.strip_prefix(kind.words().0))?;
-            Some((kind, names.split(',').map(|it| kind.key(it).to_owned()).collect()))
+            let names = kind.words().0.list_in(entries)?;
+            Some((kind, names.map(|it| kind.key(it).to_owned()).collect()))
         };
         Self(Kind::ALL.into_iter().filter_map(list).collect())
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meros_namespaces::{Abilities, CLUSTER_NETWORK};
+use meros_proto::abilities::Ability;
 use meros_proto::containers::{DEFAULT_BRIDGE, RuntimeKind};
 use meros_proto::image_name::ImageName;
 use meros_proto::root_options::RootOption;
@@ -90,32 +91,29 @@ impl Runtimes {
     /// Reads `Agent.runtimes` of the master's feed. `None`: the agent has said nothing.
     pub fn parse(entries: &[String]) -> Option<Self> {
         let has = |name: &str| entries.iter().any(|it| it == name);
-        let value =
-            |prefix| Some(entries.iter().find_map(|it| it.strip_prefix(prefix))?.to_owned());
-        let list = |prefix| {
-            value(prefix).map(|all: String| all.split_terminator(',').map(str::to_owned).collect())
-        };
+        let value = |it: Ability| it.text_in(entries).map(str::to_owned);
+        let list = |it: Ability| it.list_in(entries).map(|all| all.map(str::to_owned).collect());
         (!entries.is_empty()).then(|| Self {
             is_described: entries.iter().any(|it| it != WITHOUT_SECRETS),
             lacks_secrets: has(WITHOUT_SECRETS),
             has_volumes: has(meros_volumes::AGENT_RUNTIME),
             csi_nodes: entries.iter().filter_map(|it| csi::Node::parse(it)).collect(),
             for_namespaces: Abilities::of(entries),
-            has_built_in: has("commands"),
-            has_images: has("images"),
-            has_daemon: has("docker"),
+            has_built_in: has(Ability::Commands.name()),
+            has_images: has(Ability::Images.name()),
+            has_daemon: has(Ability::Docker.name()),
             is_daemon_down: has(DOCKER_DOWN),
-            architecture: value("arch="),
-            obstacle: value("obstacle="),
-            lacking: list("lacks=").unwrap_or_default(),
-            networks: list("networks="),
-            cni_networks: list("cni-networks=").unwrap_or_default(),
+            architecture: value(Ability::Arch),
+            obstacle: value(Ability::Obstacle),
+            lacking: list(Ability::Lacks).unwrap_or_default(),
+            networks: list(Ability::Networks),
+            cni_networks: list(Ability::CniNetworks).unwrap_or_default(),
             all_cni_networks: Arc::default(),
             has_cluster_network: has(CLUSTER_NETWORK),
-            network_outage: value("network-outage="),
-            forbidden: list("forbids=").unwrap_or_default(),
+            network_outage: value(Ability::NetworkOutage),
+            forbidden: list(Ability::Forbids).unwrap_or_default(),
             inventory: Inventory::parse(entries),
-            root_only: list("root-only=").unwrap_or_default(),
+            root_only: list(Ability::RootOnly).unwrap_or_default(),
             default_user: None,
         })
     }

@@ -15,6 +15,7 @@ use meros_networks::leader::{Host, HostId, Leader};
 use meros_objects::Spec;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 use meros_plugin_api::authz::{Action, Object};
+use meros_proto::abilities::Ability;
 use meros_proto::caller::Caller;
 use meros_proto::networks::Member;
 use serde_json::json;
@@ -64,9 +65,14 @@ async fn is_on_agents(api: &Api, name: &str) -> Result<bool, Rejection> {
         return Err(unavailable("it is busy"));
     };
     let specs = snapshot.agents.iter().map(|it| &it.spec);
-    let entries = specs.flat_map(|it| it.runtimes.iter().chain(&it.docker_inventory));
-    let lists = entries.filter_map(|it| it.split_once('=')).filter(|it| it.0.ends_with("networks"));
-    Ok(lists.flat_map(|it| it.1.split(',')).any(|it| it == name))
+    let lists = specs.flat_map(|it| {
+        [
+            Ability::Networks.list_in(&it.runtimes),
+            Ability::CniNetworks.list_in(&it.runtimes),
+            Ability::DockerNetworks.list_in(&it.docker_inventory),
+        ]
+    });
+    Ok(lists.flatten().flatten().any(|it| it == name))
 }
 
 pub(super) fn unavailable(why: &str) -> Rejection {

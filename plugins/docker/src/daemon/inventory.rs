@@ -9,6 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bollard::models::{LocalNodeState, Network, SystemInfo};
 use bollard::query_parameters::EventsOptions;
 use futures_util::StreamExt;
+use meros_proto::abilities::Ability;
 use meros_proto::versions::RUNTIME_FEATURE_CHARS_MAX;
 use tokio::sync::watch;
 
@@ -123,16 +124,14 @@ fn entries(answers: Answers, legacy: Option<&BTreeSet<String>>) -> Vec<String> {
         Some(own?.iter().chain(managed).chain(*legacy).cloned().collect())
     };
     let drivers = info.plugins.unwrap_or_default();
-    let lists: [(&str, Option<BTreeSet<String>>); 4] = [
-        ("networks", networks),
-        ("volume-drivers", with_plugins(drivers.volume)),
-        ("log-drivers", with_plugins(drivers.log)),
-        ("runtimes", info.runtimes.map(|all| all.into_keys().collect())),
+    let lists: [(Ability, Option<BTreeSet<String>>); 4] = [
+        (Ability::DockerNetworks, networks),
+        (Ability::DockerVolumeDrivers, with_plugins(drivers.volume)),
+        (Ability::DockerLogDrivers, with_plugins(drivers.log)),
+        (Ability::DockerRuntimes, info.runtimes.map(|all| all.into_keys().collect())),
     ];
-    let entry = |(kind, names): (_, Option<BTreeSet<String>>)| {
-        Some(format!("docker-{kind}={}", Vec::from_iter(names?).join(",")))
-    };
-    lists.into_iter().filter_map(entry).filter(|it| it.len() <= RUNTIME_FEATURE_CHARS_MAX).collect()
+    let entries = lists.into_iter().filter_map(|(kind, names)| Some(kind.with_list(names?)));
+    entries.filter(|it| it.len() <= RUNTIME_FEATURE_CHARS_MAX).collect()
 }
 
 #[cfg(test)]
