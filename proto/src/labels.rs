@@ -101,6 +101,14 @@ labels! {
     APP = "MEROS_APP", [];
     /// Of a task: the next one with this value gets the `VOLUME`s of its image. Of a status: the agent keeps some.
     IMAGE_VOLUMES = "MEROS_IMAGE_VOLUMES", [];
+    /// Of a task: the agent confines it. The master sets it, to the namespace. On any other task it only takes rights away.
+    CONFINED = "MEROS_CONFINED", [];
+    /// Of such a task: the most processes of its container, unless it asks for fewer.
+    CONFINED_PROCESSES = "MEROS_CONFINED_PROCESSES", [];
+    /// Of a confined task, once for each network of hosts that it may join.
+    CONFINED_NETWORK = "MEROS_CONFINED_NETWORK", [];
+    /// Of an unconfined task that names a network: its role is a namespace's, which an agent can't know otherwise.
+    NAMESPACE = "MEROS_NAMESPACE", [];
     /// Of NetworkInfo: the network is, or has to be, one of the cluster's. Only its members reach the address.
     CLUSTER_NETWORK = "MEROS_CLUSTER_NETWORK", [];
     /// Of DiscoveryInfo: the task isn't ready until its framework says so.

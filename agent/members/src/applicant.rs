@@ -178,7 +178,7 @@ mod tests {
         assert!(networks(&free, &["blog/a"]).unwrap_err().contains("not the name"));
         let forged = applicant("blog", &[("MEROS_NAMESPACE", "shop")]);
         assert_eq!(networks(&forged, &["a"]), Ok(Some(vec!["default/a".to_owned()])));
-        let confined = applicant("shop/eu", &[(meros_namespaces::CONFINED_LABEL, "shop")]);
+        let confined = applicant("shop/eu", &[(meros_proto::labels::CONFINED, "shop")]);
         assert_eq!(networks(&confined, &["bridged"]), Ok(Some(vec!["shop/bridged".to_owned()])));
     }
 }

@@ -2,16 +2,13 @@
 
 use std::net::IpAddr;
 
+use meros_proto::labels::{CONFINED, CONFINED_PROCESSES};
 use meros_proto::v1;
 use meros_services::labels::SERVICE_PORT;
 
 use crate::{Limit, Privilege, Rules};
 
-/// Of a task: the agent confines it. The master sets it, to the namespace. On any other task it only takes rights away.
-pub const CONFINED_LABEL: &str = "MEROS_CONFINED";
-/// Of such a task: the most processes of its container, unless it asks for fewer.
-const PROCESSES_LABEL: &str = "MEROS_CONFINED_PROCESSES";
-/// In an agent's list of runtimes: it obeys [`CONFINED_LABEL`].
+/// In an agent's list of runtimes: it obeys [`CONFINED`].
 pub const CONFINES: &str = "confines";
 /// In the same list: it obeys the mark of [`Rules::confine_fetch`].
 pub const CONFINES_FETCHES: &str = "confines-fetches";
@@ -66,10 +63,10 @@ impl Rules {
     pub fn confine(&self, task: &mut v1::TaskInfo) {
         self.mark_networks(task);
         let labels = &mut task.labels.get_or_insert_default().labels;
-        labels.retain(|it| ![CONFINED_LABEL, PROCESSES_LABEL].contains(&it.key()));
+        labels.retain(|it| ![CONFINED, CONFINED_PROCESSES].contains(&it.key()));
         let processes = self.spec.limit(Limit::Processes).to_string();
-        labels.push(v1::Label { key: Some(PROCESSES_LABEL.into()), value: Some(processes) });
-        labels.push(v1::Label { key: Some(CONFINED_LABEL.into()), value: Some(self.name.clone()) });
+        labels.push(v1::Label { key: Some(CONFINED_PROCESSES.into()), value: Some(processes) });
+        labels.push(v1::Label { key: Some(CONFINED.into()), value: Some(self.name.clone()) });
         let ports =
             task.discovery.iter_mut().flat_map(|it| &mut it.ports).flat_map(|it| &mut it.ports);
         for labels in ports.flat_map(|it| &mut it.labels) {
@@ -87,7 +84,7 @@ impl Rules {
         container: Option<&mut v1::ContainerInfo>,
     ) {
         command.environment.get_or_insert_default().variables.push(v1::environment::Variable {
-            name: Some(CONFINED_LABEL.into()),
+            name: Some(CONFINED.into()),
             value: Some(self.name.clone()),
             ..v1::environment::Variable::default()
         });
@@ -108,34 +105,35 @@ impl Rules {
     }
 }
 
-/// Whether a task has [`CONFINED_LABEL`].
+/// Whether a task has [`CONFINED`].
 pub fn is_confined(task: &v1::TaskInfo) -> bool {
-    task.labels.iter().flat_map(|it| &it.labels).any(|it| it.key() == CONFINED_LABEL)
+    task.labels.iter().flat_map(|it| &it.labels).any(|it| it.key() == CONFINED)
 }
 
 /// The namespace with which [`Rules::confine_fetch`] has marked a command.
 pub fn of_confined_fetch(command: &v1::CommandInfo) -> Option<&str> {
     let mut variables = command.environment.iter().flat_map(|it| &it.variables);
-    Some(variables.find(|variable| variable.name() == CONFINED_LABEL)?.value())
+    Some(variables.find(|variable| variable.name() == CONFINED)?.value())
 }
 
 /// The most processes that a task with these labels may have, if it is confined.
 pub fn processes_max(labels: &[v1::Label]) -> Option<u32> {
-    let most: u64 = labels.iter().find(|it| it.key() == PROCESSES_LABEL)?.value().parse().ok()?;
+    let most: u64 =
+        labels.iter().find(|it| it.key() == CONFINED_PROCESSES)?.value().parse().ok()?;
     // Linux has no more, and runtimes take 0 for no limit.
     u32::try_from(most.clamp(1, 1 << 22)).ok()
 }
 
 /// Lowers what [`processes_max`] says of a confined task.
 pub fn lower_processes_max(labels: &mut [v1::Label], most: u64) {
-    for label in labels.iter_mut().filter(|it| it.key() == PROCESSES_LABEL) {
+    for label in labels.iter_mut().filter(|it| it.key() == CONFINED_PROCESSES) {
         label.value = Some(label.value().parse().map_or(most, |own| most.min(own)).to_string());
     }
 }
 
 /// Whether an encoded `TaskInfo` is confined, without decoding it. It is also true if the label's name occurs elsewhere.
 pub fn may_be_confined(task: &[u8]) -> bool {
-    task.windows(CONFINED_LABEL.len()).any(|it| it == CONFINED_LABEL.as_bytes())
+    task.windows(CONFINED.len()).any(|it| it == CONFINED.as_bytes())
 }
 
 /// Whether an address means the host itself, or something that only it reaches, such as a cloud's metadata.

@@ -22,7 +22,7 @@ mod networks;
 mod options;
 
 pub use confinement::{
-    Abilities, CONFINED_LABEL, CONFINES, CONFINES_FETCHES, MAPS_ROOT, is_confined, is_host_local,
+    Abilities, CONFINES, CONFINES_FETCHES, MAPS_ROOT, is_confined, is_host_local,
     lower_processes_max, may_be_confined, of_confined_fetch, processes_max,
 };
 pub use judge::{Rules, Violation};

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use meros_proto::labels::CONFINED;
 use meros_proto::services::Port;
 use meros_proto::v1;
 use meros_services::{labels, names};
@@ -25,7 +26,7 @@ pub fn framework_name(name: &str, namespace: &str) -> String {
 /// The discovery name of a confined task in a framework that others use too. It ends with the task's namespace and
 /// with a dot, so it gets no flat form: `a-b-shop` would be that of both `/shop/a-b` and `/b-shop/a`.
 pub fn exact_name(task: &v1::TaskInfo, framework: &str) -> Option<String> {
-    let namespace = pairs(&task.labels).find(|it| it.0 == crate::CONFINED_LABEL)?.1;
+    let namespace = pairs(&task.labels).find(|it| it.0 == CONFINED)?.1;
     if framework.rsplit('.').next() == Some(namespace) {
         return None;
     }

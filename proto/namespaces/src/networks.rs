@@ -5,30 +5,26 @@
 //! others only to agents that obey it.
 
 use meros_proto::containers::DEFAULT_BRIDGE;
+use meros_proto::labels::{CONFINED, CONFINED_NETWORK, NAMESPACE};
 use meros_proto::v1;
 
-use crate::{CONFINED_LABEL, Rules};
+use crate::Rules;
 
 /// In an agent's list of runtimes: it joins containers to the cluster's networks, and asks [`may_join_host_network`].
 pub const CLUSTER_NETWORK: &str = "cluster-network";
-/// Of a confined task, once for each network of hosts that it may join.
-const GRANTED_LABEL: &str = "MEROS_CONFINED_NETWORK";
-/// Of an unconfined task that names a network: its role is a namespace's, which an agent can't know otherwise.
-const NAMESPACE_LABEL: &str = "MEROS_NAMESPACE";
 const NAME_BYTES_MAX: usize = 63;
 
 /// Whether `name` means a host's own network for a task with these labels, if the host has one of that name.
 pub fn may_join_host_network(labels: &[v1::Label], name: &str) -> bool {
     name == DEFAULT_BRIDGE
-        || labels.iter().all(|it| it.key() != CONFINED_LABEL)
-        || labels.iter().any(|it| it.key() == GRANTED_LABEL && it.value() == name)
+        || labels.iter().all(|it| it.key() != CONFINED)
+        || labels.iter().any(|it| it.key() == CONFINED_NETWORK && it.value() == name)
 }
 
 /// The namespace whose networks a task with these labels and this role means. `None`: it is in none.
 pub fn of_task<'a>(labels: &[v1::Label], role: &'a str) -> Option<&'a str> {
     let top = role.split('/').next()?;
-    let mut marks =
-        labels.iter().filter(|it| [CONFINED_LABEL, NAMESPACE_LABEL].contains(&it.key()));
+    let mut marks = labels.iter().filter(|it| [CONFINED, NAMESPACE].contains(&it.key()));
     marks.any(|it| it.value() == top).then_some(top)
 }
 
@@ -56,7 +52,7 @@ impl Rules {
     pub fn mark_namespace(&self, task: &mut v1::TaskInfo) -> bool {
         let is_needed = !self.confines() && names(task).any(|it| it != DEFAULT_BRIDGE);
         if is_needed {
-            let (key, value) = (Some(NAMESPACE_LABEL.into()), Some(self.name.clone()));
+            let (key, value) = (Some(NAMESPACE.into()), Some(self.name.clone()));
             task.labels.get_or_insert_default().labels.push(v1::Label { key, value });
         }
         is_needed
@@ -69,10 +65,10 @@ impl Rules {
     pub(crate) fn mark_networks(&self, task: &mut v1::TaskInfo) {
         let granted = names(task).filter(|it| self.spec.networks.contains(*it));
         let label =
-            |name: &str| v1::Label { key: Some(GRANTED_LABEL.into()), value: Some(name.into()) };
+            |name: &str| v1::Label { key: Some(CONFINED_NETWORK.into()), value: Some(name.into()) };
         let granted = Vec::from_iter(granted.map(label));
         let labels = &mut task.labels.get_or_insert_default().labels;
-        labels.retain(|it| it.key() != GRANTED_LABEL);
+        labels.retain(|it| it.key() != CONFINED_NETWORK);
         labels.extend(granted);
     }
 }
