@@ -1,11 +1,10 @@
 //! What a kind of object defines.
 
+pub use meros_volumes::check_name;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// The longest name of an object.
-const NAME_BYTES_MAX: usize = 128;
 /// The longest label of a name in DNS.
 const LABEL_BYTES_MAX: usize = 63;
 
@@ -46,23 +45,6 @@ pub trait Spec: Serialize + DeserializeOwned {
         spec.validate()?;
         serde_json::to_value(spec).map_err(|error| error.to_string())
     }
-}
-
-/// Checks a name that may become that of a file.
-///
-/// # Errors
-/// The rule.
-pub fn check_name(name: &str) -> Result<(), String> {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '_' | '.');
-    let is_valid = name.len() <= NAME_BYTES_MAX
-        && name.starts_with(|it: char| it.is_ascii_alphanumeric())
-        && name.chars().all(is_plain);
-    is_valid.then_some(()).ok_or_else(|| {
-        format!(
-            "'{name:.140}' is no valid name: use up to {NAME_BYTES_MAX} letters, digits, '-', '_' and '.', \
-             and begin with a letter or digit"
-        )
-    })
 }
 
 /// Checks a name that may become a label of a name in DNS.
