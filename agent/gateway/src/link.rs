@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use meros_gateway_link::gateway_link_client::GatewayLinkClient;
-use meros_gateway_link::{Hello, MESSAGE_BYTES_MAX, Report, State, Update};
+use meros_link::gateway::gateway_link_client::GatewayLinkClient;
+use meros_link::gateway::{Hello, MESSAGE_BYTES_MAX, Report, State, Update};
 use meros_runtime::backoff::Backoff;
 use meros_runtime::follow::{MasterStream, keep_open};
 use meros_runtime::tls::connect::MasterConnector;

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_gateway_link::State;
+use meros_link::gateway::State;
 use meros_proxy::{Proxy, Scheme};
 use meros_runtime::spawn::spawn;
 use nix::sys::socket::SockaddrIn6;

@@ -9,8 +9,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use meros_gateway_link::Update;
 use meros_integrity::message;
+use meros_link::gateway::Update;
 use meros_proxy::Proxy;
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::whole_file;

@@ -20,7 +20,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use meros_gateway_link::Update;
+use meros_link::gateway::Update;
 use meros_runtime::private;
 use prost::Message as _;
 use rustix::net::{

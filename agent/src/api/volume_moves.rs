@@ -5,7 +5,7 @@ use std::future::ready;
 use futures_util::StreamExt;
 use http::{Method, StatusCode};
 use meros_agent_storage::volumes::{MOVE_MEDIA_TYPE, TICKET_HEADER};
-use meros_volume_link::{Ticket, Volume};
+use meros_link::volumes::{Ticket, Volume};
 
 use super::answer::invalid;
 use super::sessions::RECORDIO;

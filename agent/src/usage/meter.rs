@@ -9,12 +9,12 @@ use meros_agent_containers::containerizer::Containerizer;
 use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::view::{TaskView, View};
 use meros_agent_storage::limits::Limits;
+use meros_link::usage::{AgentSamples, TaskSample, task_key};
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1::ResourceStatistics;
 use meros_runtime::spawn::spawn_blocking;
-use meros_usage_link::{AgentSamples, TaskSample, task_key};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

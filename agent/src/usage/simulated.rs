@@ -1,8 +1,8 @@
 //! Pretended tasks use half of their CPUs and memory.
 
 use meros_agent_core::view::{TaskView, View};
+use meros_link::usage::{AgentSamples, TaskSample, task_key};
 use meros_proto::v1::TaskState;
-use meros_usage_link::{AgentSamples, TaskSample, task_key};
 
 pub(crate) fn samples(view: &View, salt: u64) -> AgentSamples {
     let sample = |TaskView { spec, .. }: &TaskView| TaskSample {

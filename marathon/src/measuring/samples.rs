@@ -4,6 +4,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::stream;
+use meros_link::usage::usage_client::UsageClient;
+use meros_link::usage::{AppKey, AppUsage, RequestLoad, WatchRequest};
 use meros_marathon_core::autoscaler::{Answers, Measurement, Requests, TaskUsage, Usage};
 use meros_marathon_core::input::Input;
 use meros_marathon_core::path_id::PathId;
@@ -11,8 +13,6 @@ use meros_runtime::backoff::Backoff;
 use meros_runtime::follow::{MasterStream, keep_open};
 use meros_runtime::inbox::Inbox;
 use meros_sdk::driver::Calls;
-use meros_usage_link::usage_client::UsageClient;
-use meros_usage_link::{AppKey, AppUsage, RequestLoad, WatchRequest};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::{Code, Request, Status};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
-use meros_gateway_link::gateway_link_server::{GatewayLink, GatewayLinkServer};
-use meros_gateway_link::{Report, State, Update};
+use meros_link::gateway::gateway_link_server::{GatewayLink, GatewayLinkServer};
+use meros_link::gateway::{Report, State, Update};
 use meros_master_routing::GatewayId;
 use meros_master_term::Term;
 use meros_master_term::callers::{admits_agent, is_private};
@@ -156,6 +156,6 @@ fn bounded(state: State) -> State {
         https_address: short(&state.https_address),
         problems: state.problems.iter().take(PROBLEMS_MAX).map(short).collect(),
         draining: state.draining,
-        refusing: state.refusing.into_iter().take(meros_gateway_link::REFUSING_APPS_MAX).collect(),
+        refusing: state.refusing.into_iter().take(meros_link::gateway::REFUSING_APPS_MAX).collect(),
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meros_gateway_link as link;
+use meros_link::gateway as link;
 use meros_objects::kinds::certificate::Certificate;
 use meros_objects::{Key, Spec, Table};
 use meros_proto::time::Timestamp;

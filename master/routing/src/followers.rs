@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use meros_gateway_link::{Cluster, Hello, State};
+use meros_link::gateway::{Cluster, Hello, State};
 use meros_objects::Key;
 use meros_objects::kinds::route::Rule;
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use meros_gateway_link as link;
+use meros_link::gateway as link;
+use meros_link::usage::AppKey;
 use meros_objects::{DEFAULT_NAMESPACE, Table};
 use meros_proto::services::endpoint::{Kind, Readiness};
 use meros_proto::services::{Endpoint, Port};
 use meros_services::Entry;
 use meros_services::task::app_of;
-use meros_usage_link::AppKey;
 
 use crate::routes::Counts;
 

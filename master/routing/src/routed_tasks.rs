@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use meros_gateway_link::FinishingInstance;
+use meros_link::gateway::FinishingInstance;
 use meros_proto::link;
 use meros_proto::time::Mono;
 

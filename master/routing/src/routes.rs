@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meros_gateway_link as link;
+use meros_link::gateway as link;
+use meros_link::usage::AppKey;
 use meros_objects::kinds::route::{Backend, Route, Rule};
 use meros_objects::{Key, Table};
-use meros_usage_link::AppKey;
 
 use crate::followers::Gateway;
 

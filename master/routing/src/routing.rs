@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meros_gateway_link::{Challenge, Cluster, FinishingInstance, Hello, State, Update};
+use meros_link::gateway::{Challenge, Cluster, FinishingInstance, Hello, State, Update};
+use meros_link::usage::AppKey;
 use meros_objects::kinds::acme::{AcmeAccount, AcmeCertificate};
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::{Namespace, of_role};
@@ -12,7 +13,6 @@ use meros_objects::{Event, Key, Spec, Table};
 use meros_proto::services::endpoint::Readiness;
 use meros_proto::time::{Mono, Timestamp};
 use meros_services::Entry;
-use meros_usage_link::AppKey;
 
 use crate::certificates::{Certificates, Loaded};
 use crate::followers::{Follower, Followers, Gateway, GatewayId, Item};

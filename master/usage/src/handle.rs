@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use meros_access::Guard;
 use meros_api::usage::Problem;
+use meros_link::usage::{AppKey, Traffic, task_key};
 use meros_master_core::Task;
 use meros_master_term::Term;
 use meros_master_usage_core::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
 use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
 use meros_runtime::sync::lock;
-use meros_usage_link::{AppKey, Traffic, task_key};
 use tokio::sync::watch;
 
 use super::quotas::{Quotas, Samples};
@@ -146,6 +146,6 @@ mod tests {
 
     #[test]
     fn the_history_has_the_buckets_that_gateways_count() {
-        assert_eq!(Latencies::BOUNDS_MS, meros_usage_link::LATENCY_BOUNDS_MS);
+        assert_eq!(Latencies::BOUNDS_MS, meros_link::usage::LATENCY_BOUNDS_MS);
     }
 }

@@ -13,6 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_api::usage::{NamespaceUse, Problem, VolumeUse};
+use meros_link::usage as link;
+use meros_link::usage::{AgentSamples, NamespaceLimits, NamespaceSample, Policy, VolumeLimits};
 use meros_master_core::Snapshot;
 use meros_master_core::registry::PriorityClass;
 use meros_master_term::objects::{ObjectError, Objects};
@@ -24,8 +26,6 @@ use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, Spec, Table};
 use meros_proto::cluster_version::Gate;
 use meros_proto::task_state::holds_resources;
-use meros_usage_link as link;
-use meros_usage_link::{AgentSamples, NamespaceLimits, NamespaceSample, Policy, VolumeLimits};
 use serde_json::json;
 use tracing::warn;
 
@@ -351,8 +351,8 @@ fn amount(mib: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use meros_link::usage::{BurstSample, VolumeSample};
     use meros_objects::kinds::volume::{Discarded, DiskCopy, Found, Home};
-    use meros_usage_link::{BurstSample, VolumeSample};
 
     use super::*;
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use meros_link::usage::sampling_server::{Sampling, SamplingServer};
+use meros_link::usage::{AgentSamples, SamplingSettings, TaskSample};
 use meros_master_term::known_agents::authenticate;
 use meros_master_term::metrics::Counter;
 use meros_master_usage_core::{AgentReport, Allocation, Sample};
 use meros_runtime::sync::lock;
-use meros_usage_link::sampling_server::{Sampling, SamplingServer};
-use meros_usage_link::{AgentSamples, SamplingSettings, TaskSample};
 use tokio::time::timeout;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status, Streaming};

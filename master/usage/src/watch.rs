@@ -6,15 +6,15 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
+use meros_link::usage::usage_server::{self, UsageServer};
+use meros_link::usage::{
+    AppKey, AppUsage, CanaryTraffic, RequestLoad, TaskUsage, UsageUpdate, WatchRequest,
+};
 use meros_master_core::Snapshot;
 use meros_master_term::callers::grpc_caller;
 use meros_master_usage_core::{App, Sample};
 use meros_proto::ids::TaskId;
 use meros_runtime::sync::lock;
-use meros_usage_link::usage_server::{self, UsageServer};
-use meros_usage_link::{
-    AppKey, AppUsage, CanaryTraffic, RequestLoad, TaskUsage, UsageUpdate, WatchRequest,
-};
 use tokio::sync::{Notify, watch};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -243,8 +243,8 @@ fn key_of(app: &App) -> AppKey {
 mod tests {
     use futures_util::FutureExt;
     use meros_access::Guard;
+    use meros_link::usage::Traffic;
     use meros_proto::caller::Caller;
-    use meros_usage_link::Traffic;
 
     use super::*;
 

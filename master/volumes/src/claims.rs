@@ -1,11 +1,11 @@
 //! The changes of objects that agents cause.
 
+use meros_link::volumes::confirmation::Step;
+use meros_link::volumes::{self as link, Claim, Claimed};
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::{Home, Status, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec};
-use meros_volume_link::confirmation::Step;
-use meros_volume_link::{self as link, Claim, Claimed};
 use meros_volumes::Reference;
 use serde_json::json;
 

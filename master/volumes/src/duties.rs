@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use meros_link::volumes::{self as link, Claim, Duties, Inquiry};
 use meros_objects::kinds::volume::{Status, Storage, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Event, Key, Object, Spec, Table};
 use meros_proto::time::Timestamp;
-use meros_volume_link::{self as link, Claim, Duties, Inquiry};
 use serde_json::json;
 use tokio::sync::watch;
 

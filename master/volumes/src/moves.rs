@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use meros_link::volumes::move_report::Progress;
+use meros_link::volumes::{self as link, MoveReport, Ticket};
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::{Cause, Discarded, Home, Move, MoveOrder, Status, Volume};
 use meros_objects::{Key, Object};
 use meros_proto::ids::AgentId;
 use meros_runtime::tls::token::Digest;
-use meros_volume_link::move_report::Progress;
-use meros_volume_link::{self as link, MoveReport, Ticket};
 use meros_volumes::{TOGETHER_MAX, advance_moves};
 use serde_json::json;
 

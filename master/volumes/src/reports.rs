@@ -1,11 +1,11 @@
 //! Takes an agent's report of its copies. Usually it changes nothing, and needs no transaction.
 
+use meros_link::volumes::{Copies, CopiesCompared};
 use meros_master_term::objects::{ObjectError, Objects};
 use meros_objects::kinds::volume::{DiskCopy, Home, Ledger, Report, Volume};
 use meros_objects::{Key, check_label_name};
 use meros_proto::cluster_version::Gate;
 use meros_runtime::clock::Clock;
-use meros_volume_link::{Copies, CopiesCompared};
 use meros_volumes::check_name;
 use tracing::info;
 

@@ -5,6 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
+use meros_link::volumes::volumes_server::{self, VolumesServer};
+use meros_link::volumes::{
+    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, CopiesCompared, CopyReport, CsiDrivers,
+    CsiOrders, CsiState, CsiUpdate, Duties, KEEP_ALIVE, Move, MoveReport, Target, Ticket, Use,
+    UseState,
+};
 use meros_master_core::{Answer, Input};
 use meros_master_secrets::Secrets;
 use meros_master_term::Term;
@@ -17,12 +23,6 @@ use meros_proto::ids::AgentId;
 use meros_runtime::clock::Clock;
 use meros_runtime::sync::lock;
 use meros_runtime::tls::token::Digest;
-use meros_volume_link::volumes_server::{self, VolumesServer};
-use meros_volume_link::{
-    Agent, ClaimRequest, Claimed, Confirmation, Confirmed, CopiesCompared, CopyReport, CsiDrivers,
-    CsiOrders, CsiState, CsiUpdate, Duties, KEEP_ALIVE, Move, MoveReport, Target, Ticket, Use,
-    UseState,
-};
 use meros_volumes::{Claim, Reference};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -166,8 +166,8 @@ impl volumes_server::Volumes for VolumeService {
 
     async fn report_writers(
         &self,
-        request: Request<meros_volume_link::WriterNews>,
-    ) -> Result<Response<meros_volume_link::WriterVerdict>, Status> {
+        request: Request<meros_link::volumes::WriterNews>,
+    ) -> Result<Response<meros_link::volumes::WriterVerdict>, Status> {
         let news = request.get_ref();
         let (_, agent) = self.admit(&request, news.agent.as_ref())?;
         let change = self.objects().change(|it| super::writers::report(it, &agent.disk, news));

@@ -1,10 +1,10 @@
 //! Takes agents' reports of a volume's writers, and the settings that users give in its spec.
 
+use meros_link::volumes::{WriterNews, WriterVerdict};
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Object};
 use meros_proto::cluster_version::Gate;
-use meros_volume_link::{WriterNews, WriterVerdict};
 use meros_volumes::{Mode, Status, WriterReport};
 use serde_json::json;
 

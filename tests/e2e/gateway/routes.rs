@@ -4,8 +4,8 @@ use std::net::TcpListener;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use meros_gateway_link::gateway_link_client::GatewayLinkClient;
-use meros_gateway_link::{Hello, Report};
+use meros_link::gateway::gateway_link_client::GatewayLinkClient;
+use meros_link::gateway::{Hello, Report};
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identity;
 use meros_runtime::tls::{Party, enrol};

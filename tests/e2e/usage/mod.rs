@@ -7,8 +7,8 @@ mod rights;
 mod samples;
 
 use futures_util::stream;
-use meros_usage_link::usage_client::UsageClient;
-use meros_usage_link::{AppKey, AppUsage, UsageUpdate, WatchRequest};
+use meros_link::usage::usage_client::UsageClient;
+use meros_link::usage::{AppKey, AppUsage, UsageUpdate, WatchRequest};
 use serde_json::Value;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};

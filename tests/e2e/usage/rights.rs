@@ -1,10 +1,10 @@
 //! Who may report, watch and read.
 
 use futures_util::stream;
+use meros_link::usage::history_copies_client::HistoryCopiesClient;
+use meros_link::usage::sampling_client::SamplingClient;
+use meros_link::usage::{AgentSamples, FollowRequest, TaskSample, task_key};
 use meros_sdk::driver::Credential;
-use meros_usage_link::history_copies_client::HistoryCopiesClient;
-use meros_usage_link::sampling_client::SamplingClient;
-use meros_usage_link::{AgentSamples, FollowRequest, TaskSample, task_key};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tonic::{Code, Status};

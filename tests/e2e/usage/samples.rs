@@ -1,6 +1,6 @@
 //! What real agents measure.
 
-use meros_usage_link::TaskUsage;
+use meros_link::usage::TaskUsage;
 use serde_json::{Value, json};
 
 use super::{Watcher, recorded, start, values};

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use http::request::Parts;
-use meros_gateway_link::Update;
+use meros_link::gateway::Update;
 
 use crate::client::framing::Framing;
 use crate::client::proxy_protocol::{self, Parsed};

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use meros_usage_link::LATENCY_BOUNDS_MS;
+use meros_link::usage::LATENCY_BOUNDS_MS;
 
 use crate::routing::Route;
 use crate::sync::lock;

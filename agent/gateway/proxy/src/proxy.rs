@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU16, AtomicUsize};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use meros_gateway_link::{FinishingInstance, Update};
-use meros_usage_link::{AppKey, Traffic};
+use meros_link::gateway::{FinishingInstance, Update};
+use meros_link::usage::{AppKey, Traffic};
 use rustix::net::sockopt;
 use rustls::ServerConfig;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};

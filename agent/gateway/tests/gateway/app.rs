@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
-use meros_gateway_link::Instance;
+use meros_link::gateway::Instance;
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::client::{Wire, soon};

@@ -1,6 +1,6 @@
 //! The choice of instances, retries, and waiting for an app to start.
 
-use meros_gateway_link::{Instance, Route, Update};
+use meros_link::gateway::{Instance, Route, Update};
 
 use crate::app::{closed, echo, manual, serve};
 use crate::client::{OK, eventually, get, soon, with_body};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use meros_gateway_link::gateway_link_server::{GatewayLink, GatewayLinkServer};
-use meros_gateway_link::{Backend, Certificate, Instance, Port, Report, Route, Rule, Update};
-use meros_usage_link::AppKey;
+use meros_link::gateway::gateway_link_server::{GatewayLink, GatewayLinkServer};
+use meros_link::gateway::{Backend, Certificate, Instance, Port, Report, Route, Rule, Update};
+use meros_link::usage::AppKey;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;

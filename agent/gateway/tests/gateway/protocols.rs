@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use meros_gateway_link::gateway_link_client::GatewayLinkClient;
-use meros_gateway_link::{Certificate, Challenge, Report, Update};
+use meros_link::gateway::gateway_link_client::GatewayLinkClient;
+use meros_link::gateway::{Certificate, Challenge, Report, Update};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use meros_gateway_link::{Cluster, Instance, Update};
+use meros_link::gateway::{Cluster, Instance, Update};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::app::{echo, manual};

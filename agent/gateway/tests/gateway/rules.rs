@@ -1,6 +1,6 @@
 //! Which rule a request gets, and what its fields do.
 
-use meros_gateway_link::{Route, Update};
+use meros_link::gateway::{Route, Update};
 
 use crate::app::echo;
 use crate::client::{Wire, get, with_body};

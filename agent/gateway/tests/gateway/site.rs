@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use clap::Parser;
 use meros_gateway::{Config, Flags, RunError};
-use meros_gateway_link::{Instance, Route, Rule, Update};
-use meros_usage_link::Traffic;
+use meros_link::gateway::{Instance, Route, Rule, Update};
+use meros_link::usage::Traffic;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::sync::oneshot;

@@ -101,7 +101,7 @@ impl<R: Read> Read for Limited<R> {
 
 #[cfg(test)]
 mod tests {
-    use meros_usage_link::{NamespaceLimits, Policy};
+    use meros_link::usage::{NamespaceLimits, Policy};
 
     use super::*;
 

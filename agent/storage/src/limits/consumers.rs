@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use meros_agent_base::executor_id::executor_of;
 use meros_agent_core::executors::ExecutorKey;
 use meros_agent_core::view::{TaskView, View};
+use meros_link::usage::Policy;
 use meros_namespaces::Burst;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
@@ -13,7 +14,6 @@ use meros_proto::resources::{Resources, Role};
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
-use meros_usage_link::Policy;
 
 use super::host;
 use super::state::MIB;

@@ -20,10 +20,10 @@ use meros_agent_core::limits::disk::{
 };
 use meros_agent_core::limits::{Eviction, Exhausted};
 use meros_agent_core::view::View;
+use meros_link::usage::{Finding, Policy, VolumeSample};
 use meros_proto::ids::ContainerId;
 use meros_proto::task_state::is_terminal;
 use meros_runtime::task_output;
-use meros_usage_link::{Finding, Policy, VolumeSample};
 use tokio::sync::Notify;
 
 use super::consumers::{self, Consumer};

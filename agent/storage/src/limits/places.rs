@@ -10,11 +10,11 @@ use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::limits::disk::Kind;
 use meros_agent_core::view::View;
 use meros_images::VolumeFolder;
+use meros_link::usage::Policy;
 use meros_plugin_api::daemon_volumes::DaemonVolume;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 use meros_proto::resources::{DiskKind, Resource};
-use meros_usage_link::Policy;
 
 use super::consumers::{Consumer, namespace_of};
 use super::host;

@@ -8,8 +8,8 @@ use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::sandbox::look::view;
 use meros_agent_core::limits::processes::{self, Holder, Supply};
 use meros_agent_core::limits::{Eviction, Exhausted};
+use meros_link::usage::Policy;
 use meros_namespaces::memory_victims;
-use meros_usage_link::Policy;
 use tokio::time::{Instant, sleep};
 
 use super::consumers::{self, Consumer};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use meros_agent_core::view::View;
+use meros_link::usage::{AgentSamples, BurstSample, NamespaceSample};
 use meros_proto::ids::ContainerId;
-use meros_usage_link::{AgentSamples, BurstSample, NamespaceSample};
 
 use super::consumers;
 use super::state::{Limits, MIB};

@@ -10,9 +10,9 @@ use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::work_dir;
 use meros_agent_core::Input;
 use meros_agent_core::limits::Eviction;
+use meros_link::usage::{Finding, Policy, VolumeSample};
 use meros_proto::ids::ContainerId;
 use meros_runtime::sync::lock;
-use meros_usage_link::{Finding, Policy, VolumeSample};
 use tracing::{info, warn};
 
 use super::admission::Gates;
@@ -35,7 +35,7 @@ pub(super) struct State {
     /// This file exists while the policy enforces, so that a restarted agent knows that before it has a master.
     marker: Option<PathBuf>,
     /// The leader's orders that have yet to be carried out.
-    pub(super) orders: Vec<meros_usage_link::Eviction>,
+    pub(super) orders: Vec<meros_link::usage::Eviction>,
     pub(super) counted: Arc<Counted>,
     /// A container is missing in the last count.
     pub(super) wants_count: bool,

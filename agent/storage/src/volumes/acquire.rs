@@ -5,12 +5,12 @@ use std::sync::Arc;
 use meros_agent_containers::additions::Mount;
 use meros_agent_containers::containerizer::LaunchSpec;
 use meros_images::Seed;
+use meros_link::volumes::confirmation::Step;
+use meros_link::volumes::{Claim, Claimed, Created};
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
 use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
-use meros_volume_link::confirmation::Step;
-use meros_volume_link::{Claim, Claimed, Created};
 use meros_volumes::{Reference, Storage};
 use tokio_util::sync::CancellationToken;
 

@@ -18,11 +18,11 @@ use std::{fs, io};
 
 use meros_agent_containers::additions::Mount;
 use meros_images::tree;
+use meros_link::volumes as link;
 use meros_proto::ids::ContainerId;
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use meros_runtime::{private, whole_file};
-use meros_volume_link as link;
 use meros_volumes::Volume;
 use serde::{Deserialize, Serialize};
 

@@ -3,14 +3,14 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use meros_runtime::sync::lock;
-use meros_volume_link::confirmation::Step;
-use meros_volume_link::move_report::Progress;
-use meros_volume_link::volumes_client::VolumesClient;
-use meros_volume_link::{
+use meros_link::volumes::confirmation::Step;
+use meros_link::volumes::move_report::Progress;
+use meros_link::volumes::volumes_client::VolumesClient;
+use meros_link::volumes::{
     Agent, ClaimRequest, Claimed, Confirmation, Duties, Move, MoveReport, Target, Ticket, Use,
     Volume,
 };
+use meros_runtime::sync::lock;
 use meros_volumes::Reference;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use meros_link::volumes::{Copies, CopyReport};
 use meros_runtime::sync::lock;
-use meros_volume_link::{Copies, CopyReport};
 use meros_volumes::DiskCopy;
 use serde_json::json;
 use tokio::time::timeout;
@@ -56,7 +56,7 @@ impl Volumes {
             }
             let (mut client, agent) = (session.client.clone(), Some(session.agent.clone()));
             let call = timeout(
-                meros_volume_link::KEEP_ALIVE,
+                meros_link::volumes::KEEP_ALIVE,
                 client.report_copies(CopyReport { agent, names }),
             );
             let answer =

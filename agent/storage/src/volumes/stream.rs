@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_base::registration::Registration;
+use meros_link::volumes::volumes_client::VolumesClient;
+use meros_link::volumes::{Agent, KEEP_ALIVE};
 use meros_runtime::backoff::Backoff;
 use meros_runtime::follow::MasterStream;
 use meros_runtime::sync::lock;
-use meros_volume_link::volumes_client::VolumesClient;
-use meros_volume_link::{Agent, KEEP_ALIVE};
 use tokio::time::timeout;
 use tonic::Status;
 use tracing::warn;

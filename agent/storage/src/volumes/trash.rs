@@ -5,8 +5,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use meros_volume_link::confirmation::Step;
-use meros_volume_link::{Duties, Volume};
+use meros_link::volumes::confirmation::Step;
+use meros_link::volumes::{Duties, Volume};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 

@@ -8,7 +8,7 @@ use instant_acme::{
     Account, AuthorizationStatus, ChallengeHandle, ChallengeType, Error, Identifier, NewOrder,
     OrderStatus, RetryPolicy,
 };
-use meros_gateway_link::{Certificate, Challenge};
+use meros_link::gateway::{Certificate, Challenge};
 use meros_master_routing::orders::{Failure, Order};
 use meros_master_routing::pem::Bundle;
 use meros_objects::Object;

@@ -9,7 +9,7 @@ mod view;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_gateway_link::{Hello, State};
+use meros_link::gateway::{Hello, State};
 use meros_objects::kinds::route::Route;
 use meros_objects::{Event, Key, Object, Spec};
 use meros_proto::services::endpoint::Readiness;

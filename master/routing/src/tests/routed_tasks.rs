@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_gateway_link::{FinishingInstance, Hello};
+use meros_link::gateway::{FinishingInstance, Hello};
 use meros_objects::Event;
 use meros_proto::services::Endpoint;
 use meros_proto::services::endpoint::Readiness;

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use meros_gateway_link::Challenge;
+use meros_link::gateway::Challenge;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
 use rand::prelude::*;

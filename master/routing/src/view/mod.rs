@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meros_api::gateways::{DomainView, GatewayView, Trouble, View};
+use meros_link::usage::AppKey;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::route::Route;
 use meros_objects::{Key, Spec};
 use meros_proto::time::Timestamp;
 use meros_services::Entry;
-use meros_usage_link::AppKey;
 
 use crate::Snapshot;
 use crate::followers::Gateway;

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use meros_api::gateways::{
     AddressView, BackendView, CertificateView, GatewayView, RouteView, Trouble,
 };
-use meros_gateway_link::{Instance, Port};
+use meros_link::gateway::{Instance, Port};
+use meros_link::usage::AppKey;
 use meros_objects::Key;
 use meros_objects::kinds::acme::AcmeCertificate;
 use meros_objects::kinds::route::{Backend, Route, Rule};
-use meros_usage_link::AppKey;
 
 use super::Viewer;
 use crate::followers::Gateway;

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::{Stream, stream};
+use meros_link::volumes::{self as link, CsiOrders};
 use meros_master_term::objects::Objects;
 use meros_objects::kinds::volume::csi::{Need, Node};
 use meros_objects::{Event, Key, Object};
 use meros_runtime::clock::Clock;
 use meros_runtime::sync::lock;
-use meros_volume_link::{self as link, CsiOrders};
 use tokio::sync::watch;
 
 use super::rules::{volume_of, with_deletions};

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_link::volumes::{self as link, CsiState, CsiUpdate};
 use meros_master_secrets::Secrets;
 use meros_master_term::callers::is_private;
 use meros_master_term::objects::{ObjectError, Transaction};
@@ -10,7 +11,6 @@ use meros_objects::kinds::volume::csi::Change;
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object};
 use meros_runtime::server::Connection;
-use meros_volume_link::{self as link, CsiState, CsiUpdate};
 use serde_json::json;
 use tonic::Request;
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use meros_gateway_link::Update;
+use meros_link::gateway::Update;
 use tokio::net::TcpStream;
 use tokio::process::Command;
 

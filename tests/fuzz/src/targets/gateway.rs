@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use http::Request;
 use http::request::Parts;
-use meros_gateway_link::{Route, Rule, Update};
+use meros_link::gateway::{Route, Rule, Update};
 use meros_proxy::fuzzing::{Router, count_requests, proxy_header_length};
 use percent_encoding::percent_decode_str;
 

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use meros_gateway_link::{Backend, Instance};
-use meros_usage_link::AppKey;
+use meros_link::gateway::{Backend, Instance};
+use meros_link::usage::AppKey;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Notify;
 use tokio::time::Instant;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::mem::take;
 use std::sync::Arc;
 
-use meros_gateway_link::{Certificate, Challenge, Update};
+use meros_link::gateway::{Certificate, Challenge, Update};
 use rustls::ServerConfig;
 use rustls::crypto::ring::{Ticketer, default_provider, sign};
 use rustls::pki_types::PrivateKeyDer;

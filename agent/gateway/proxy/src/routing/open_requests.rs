@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 
-use meros_gateway_link::{FinishingInstance, Instance};
+use meros_link::gateway::{FinishingInstance, Instance};
 use tokio::sync::Notify;
 
 /// The counters of all instances, by key.

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use meros_gateway_link as link;
+use meros_link::gateway as link;
 
 use super::{App, Lease, Wish};
 use crate::metrics::RouteMetrics;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::Uri;
 use ipnet::IpNet;
-use meros_gateway_link as link;
+use meros_link::gateway as link;
 use tokio::time::Instant;
 
 use super::{Route, path};

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard};
 
-use meros_gateway_link::{self as link, Cluster, FinishingInstance, Instance, Update};
-use meros_usage_link::AppKey;
+use meros_link::gateway::{self as link, Cluster, FinishingInstance, Instance, Update};
+use meros_link::usage::AppKey;
 
 use super::certificates::Certificates;
 use super::domains::Domains;

@@ -5,7 +5,7 @@ use std::mem::{replace, take};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use meros_usage_link::{AppKey, CanaryTraffic, Traffic};
+use meros_link::usage::{AppKey, CanaryTraffic, Traffic};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -70,7 +70,7 @@ impl Activity {
         let (now, mut found) = (Instant::now(), Vec::new());
         lock(&self.refused).retain(|key, app| {
             let time = app.refuses_for(now);
-            if time >= Some(REFUSING_MIN) && found.len() < meros_gateway_link::REFUSING_APPS_MAX {
+            if time >= Some(REFUSING_MIN) && found.len() < meros_link::gateway::REFUSING_APPS_MAX {
                 found.push(key.clone());
             }
             time.is_some()

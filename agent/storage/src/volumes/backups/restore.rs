@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use meros_images::{owner, tree};
+use meros_link::volumes as link;
 use meros_restic::{Restic, Saved};
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::{private, whole_file};
-use meros_volume_link as link;
 
 use super::{holes, size};
 use crate::volumes::folder::{Folder, Name, Record};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use meros_csi::Driver;
 use meros_csi::v1::{AccessMode, CapacityRange, MountVolume, VolumeCapability};
-use meros_volume_link::{self as link, CsiState, CsiUpdate};
+use meros_link::volumes::{self as link, CsiState, CsiUpdate};
 use meros_volumes::csi::{Change, Options, Provisioned, SecretUse, State};
 
 use super::Csi;

@@ -1,13 +1,5 @@
 //! `meros.gateway.v1`, between a gateway and the leading master. `proto/gateway.proto` describes it.
 
-#![allow(
-    missing_docs,
-    unreachable_pub,
-    clippy::all,
-    clippy::wildcard_imports,
-    reason = "generated"
-)]
-
 include!(concat!(env!("OUT_DIR"), "/meros.gateway.v1.rs"));
 
 /// The largest message in either direction.

@@ -1,13 +1,5 @@
 //! `meros.volumes.v1`, between an agent and the leading master. `proto/volumes.proto` describes it.
 
-#![allow(
-    missing_docs,
-    unreachable_pub,
-    clippy::all,
-    clippy::wildcard_imports,
-    reason = "generated"
-)]
-
 include!(concat!(env!("OUT_DIR"), "/meros.volumes.v1.rs"));
 
 /// The leader sends something to a joined agent at least so often.

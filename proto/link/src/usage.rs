@@ -1,20 +1,10 @@
 //! `meros.usage.v1`, served by the leading master. `proto/usage.proto` describes it.
 
-#![allow(
-    missing_docs,
-    unreachable_pub,
-    clippy::all,
-    clippy::wildcard_imports,
-    reason = "generated"
-)]
-
 include!(concat!(env!("OUT_DIR"), "/meros.usage.v1.rs"));
 
 /// The upper bounds of [`Traffic::latencies`].
 pub const LATENCY_BOUNDS_MS: [u32; 13] =
     [1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000];
-
-mod codec;
 
 /// The value of [`TaskSample::key`].
 #[expect(deprecated, reason = "its replacement doesn't promise an algorithm")]
