@@ -26,7 +26,7 @@
 //! are coalesced.
 //!
 //! Silent hosts: agents send a heartbeat on their endpoint stream, and standbys pass them on in batches. The leader
-//! marks a silent agent's endpoints as suspect (`proto/services/src/liveness.rs`), and each balancer decides
+//! marks a silent agent's endpoints as suspect (`proto/model/services/src/liveness.rs`), and each balancer decides
 //! whether its service can spare them. The core is told too, and doesn't offer the agent until it answers a further
 //! ping, so a false suspicion ends by itself. Heartbeats also carry the ports that an agent couldn't open.
 

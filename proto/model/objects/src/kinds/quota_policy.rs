@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn the_stored_sample_turns_enforcement_on() {
-        let sample = include_str!("../../../../tests/formats/0.4.0/quota-policy.json");
+        let sample = include_str!("../../../../../tests/formats/0.4.0/quota-policy.json");
         let (object, mut table) =
             (serde_json::from_str::<Object>(sample).unwrap(), Table::default());
         assert!(!table.enforces_quotas());

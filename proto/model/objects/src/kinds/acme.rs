@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_gateways_objects_of_release_0_3_0_are_read() {
-        let sample = include_str!("../../../../tests/formats/0.3.0/gateway-objects.json");
+        let sample = include_str!("../../../../../tests/formats/0.3.0/gateway-objects.json");
         let objects: [Object; 5] = serde_json::from_str(sample).unwrap();
         for object in &objects {
             let kind = crate::kinds::ALL.iter().find(|it| it.name == object.key.kind).unwrap();

@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn the_stored_samples_are_read_completely() {
-        let sample = include_str!("../../../../tests/formats/0.3.0/backup-objects.json");
+        let sample = include_str!("../../../../../tests/formats/0.3.0/backup-objects.json");
         let [destination, backups @ ..]: [Object; 3] = serde_json::from_str(sample).unwrap();
         assert_eq!(json!(destination.spec::<Destination>()), destination.spec);
         for it in &backups {
@@ -325,7 +325,7 @@ mod tests {
         let is_overdue = |time| status.is_overdue(Timestamp::parse(time).unwrap());
         assert_eq!([is_overdue(&status.due), is_overdue(&status.overdue)], [false, true]);
 
-        let sample = include_str!("../../../../tests/formats/0.4.0/backup-objects.json");
+        let sample = include_str!("../../../../../tests/formats/0.4.0/backup-objects.json");
         let [pause, backup]: [Object; 2] = serde_json::from_str(sample).unwrap();
         assert_eq!((json!(pause.spec::<Pause>()), pause.key), (pause.spec, Pause::key()));
         let read = json!([backup.backup(), backup.backup_status()]);

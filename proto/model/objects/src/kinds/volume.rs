@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn the_stored_writers_are_read_completely() {
-        let sample = include_str!("../../../../tests/formats/0.4.0/volume-writers.json");
+        let sample = include_str!("../../../../../tests/formats/0.4.0/volume-writers.json");
         let status: Status = serde_json::from_str(sample).unwrap();
         assert_eq!(status.writing.mode, Mode::SingleWriter);
         assert_eq!(serde_json::to_string(&status).unwrap(), sample.trim());
