@@ -356,7 +356,7 @@ async fn serve_http(
         }
     });
     let _ended = connection.cut.clone().drop_guard();
-    let builder = protocol_options();
+    let builder = protocol_options(&connection);
     let serving = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(serving);
     let first_request_timeout = tokio::time::sleep(HEADERS_TIMEOUT);
@@ -395,13 +395,15 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     Ok(rustix::net::sockopt::set_tcp_keepidle(stream, TCP_USER_TIMEOUT)?)
 }
 
-fn protocol_options() -> auto::Builder<TokioExecutor> {
+fn protocol_options(connection: &Connection) -> auto::Builder<TokioExecutor> {
+    // Who is surely no agent gets no more memory than one stream needs.
+    let streams = if connection.is_tls && connection.party.is_none() { 1 } else { SHARING_STREAMS };
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http1().header_read_timeout(None);
     builder
         .http2()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(STREAM_WINDOW_BYTES * SHARING_STREAMS)
+        .initial_connection_window_size(STREAM_WINDOW_BYTES * streams)
         .timer(TokioTimer::new())
         .keep_alive_interval(HTTP2_PING)
         .keep_alive_timeout(HTTP2_PING);
@@ -522,6 +524,42 @@ mod tests {
         assert!(answer.ends_with(&own), "{answer}");
         shutdown.cancel();
         served.await.expect("it doesn't panic");
+    }
+
+    #[tokio::test]
+    async fn streams_that_are_not_read_stop_no_other_of_their_connection() {
+        let large = || Full::new(Bytes::from(vec![0; 8 << 20]));
+        let (listener, Bound { address }) = listen(ANY).await.expect("a free port");
+        let (keep, _unread) = tokio::sync::mpsc::unbounded_channel();
+        let service = tower::service_fn(move |request: Request<Incoming>| {
+            let keep = keep.clone();
+            async move {
+                match request.uri().path() {
+                    "/unread" => keep.send(request).unwrap(),
+                    _ => drop(request.collect().await.unwrap()),
+                }
+                Ok::<_, Infallible>(Response::new(large()))
+            }
+        });
+        tokio::spawn(serve(
+            listener,
+            service,
+            BrowserPolicy::default(),
+            None,
+            CancellationToken::new(),
+        ));
+        let (connector, patience) =
+            (crate::tls::connect::MasterConnector::Plaintext, Duration::from_secs(60));
+        let channel = connector.connect(&address.to_string(), patience).await.unwrap();
+        let post = async |path| {
+            let request = Request::post(path).body(tonic::body::Body::new(large())).unwrap();
+            tower::ServiceExt::oneshot(channel.clone(), request).await.unwrap()
+        };
+        let exchange = async {
+            let _unread = futures_util::future::join_all(["/unread"; 4].map(&post)).await;
+            post("/read").await.collect().await.unwrap().to_bytes().len()
+        };
+        assert_eq!(tokio::time::timeout(patience, exchange).await, Ok(8 << 20));
     }
 
     #[tokio::test]
