@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use meros_link::gateway::State;
 use meros_proxy::{Proxy, Scheme};
+use meros_runtime::backoff::Backoff;
 use meros_runtime::spawn::spawn;
 use nix::sys::socket::SockaddrIn6;
 use tokio::net::TcpSocket;
@@ -99,10 +100,9 @@ impl Ports {
     pub(crate) async fn keep_trying(&self) -> Infallible {
         loop {
             self.failed.notified().await;
-            let mut pause = RETRY_MIN;
+            let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
             while !self.reconcile(Vec::new()).await {
-                sleep(pause).await;
-                pause = RETRY_MAX.min(pause * 2);
+                sleep(backoff.next_pause()).await;
             }
         }
     }

@@ -21,6 +21,7 @@ use meros_integrity::Damage;
 use meros_master_raft::PersistedState;
 use meros_proto::raft::Member;
 use meros_proto::raft::entry::Payload;
+use meros_runtime::backoff::Backoff;
 use meros_runtime::spawn::spawn_blocking;
 use tracing::{error, info, warn};
 
@@ -54,7 +55,8 @@ pub(super) async fn repair(
         return Err(StoreError::NoCopy { path: path.to_owned(), damage });
     }
     error!(%file, %damage, "the state store is damaged; copying it from another master");
-    let (peers, mut pause) = (addresses_of_peers(&saved, masters), PAUSE_MIN);
+    let (peers, mut backoff) =
+        (addresses_of_peers(&saved, masters), Backoff::new(PAUSE_MIN, PAUSE_MAX));
     loop {
         let mut failures = Vec::new();
         for peer in &peers {
@@ -71,8 +73,7 @@ pub(super) async fn repair(
             "no other master sends a copy of the state store, so this one waits: start them, or \
              restore a backup if they are lost"
         );
-        tokio::time::sleep(pause).await;
-        pause = PAUSE_MAX.min(pause * 2);
+        tokio::time::sleep(backoff.next_pause()).await;
     }
 }
 

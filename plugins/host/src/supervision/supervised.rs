@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
+use meros_runtime::backoff::Backoff;
 use serde::Serialize;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -231,7 +232,7 @@ impl Supervised {
 
     /// Checks a socket again and again, with backoff after failures.
     async fn observe(&self, socket: &Socket, protocol: &dyn Protocol) -> Infallible {
-        let mut delay = RESTART_DELAY_MIN;
+        let mut backoff = Backoff::new(RESTART_DELAY_MIN, RESTART_DELAY_MAX);
         loop {
             let attempt = async {
                 socket.check_folder()?;
@@ -241,11 +242,10 @@ impl Supervised {
             let Err(why) = attempt.await;
             if self.status().state == State::Running {
                 warn!(plugin = self.name, why, "a plugin has failed");
-                delay = RESTART_DELAY_MIN;
+                backoff.reset();
             }
             self.set(State::Failed, |it| it.error = Some(why));
-            sleep(delay).await;
-            delay = RESTART_DELAY_MAX.min(delay * 2);
+            sleep(backoff.next_pause()).await;
         }
     }
 
@@ -255,7 +255,7 @@ impl Supervised {
         process: &mut Option<Process>,
         protocol: &Arc<dyn Protocol>,
     ) -> Infallible {
-        let mut delay = RESTART_DELAY_MIN;
+        let mut backoff = Backoff::new(RESTART_DELAY_MIN, RESTART_DELAY_MAX);
         loop {
             let began = Instant::now();
             let Err(mut why) = self.attend(program, process, protocol).await;
@@ -268,12 +268,12 @@ impl Supervised {
             }
             *process = None;
             if ran >= STABLE_AFTER {
-                delay = RESTART_DELAY_MIN;
+                backoff.reset();
             }
+            let delay = backoff.next_pause();
             warn!(plugin = self.name, why, ?delay, "a plugin has failed, and is restarted");
             self.set(State::Failed, |it| it.error = Some(why));
             sleep(delay).await;
-            delay = RESTART_DELAY_MAX.min(delay * 2);
             self.status.send_modify(|it| it.restarts += 1);
         }
     }

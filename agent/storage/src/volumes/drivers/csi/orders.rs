@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use meros_agent_base::mailbox::Mailbox;
 use meros_agent_core::Input;
 use meros_link::volumes::{CsiDrivers, Volume};
+use meros_runtime::backoff::Backoff;
 use meros_runtime::sync::lock;
 use meros_volumes::Storage;
 use meros_volumes::csi::{Change, ResizeStep};
@@ -128,7 +129,7 @@ impl Volumes {
         volume: Volume,
         mut orders: watch::Receiver<Vec<Volume>>,
     ) -> String {
-        let mut pause = RETRY_MIN;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             if let Err(reason) = self.carry_out_order(&volume).await {
                 warn!(
@@ -137,10 +138,9 @@ impl Volumes {
                 );
             }
             let withdrawn = orders.wait_for(|all| all.iter().all(|it| it.id != volume.id));
-            if timeout(pause, withdrawn).await.is_ok() {
+            if timeout(backoff.next_pause(), withdrawn).await.is_ok() {
                 return volume.id;
             }
-            pause = RETRY_MAX.min(pause * 2);
         }
     }
 
