@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 use meros_proto::attributes::Attributes;
-use meros_proto::ids::{AgentId, ExecutorId, FrameworkId, IdError, TaskId};
+use meros_proto::ids::{ExecutorId, FrameworkId, IdError, TaskId};
 use meros_proto::resources::{ResourceError, Resources};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
@@ -84,17 +84,6 @@ impl AgentSpec {
     /// The IP address as text; empty if it is unknown.
     pub(crate) fn ip_text(&self) -> String {
         self.ip().map(|ip| ip.to_string()).unwrap_or_default()
-    }
-
-    /// The id in the AgentInfo; `None` for a new agent.
-    ///
-    /// # Errors
-    /// [`AgentError::Id`], if it is invalid.
-    pub fn given_id(info: &v1::AgentInfo) -> Result<Option<AgentId>, AgentError> {
-        match info.id.as_ref().and_then(|id| id.value.as_deref()) {
-            None | Some("") => Ok(None),
-            Some(id) => Ok(Some(AgentId::parse(id)?)),
-        }
     }
 
     /// Whether the agent has this capability.
