@@ -82,7 +82,11 @@ impl Term {
 
     /// The connection of a call that may come from an agent. [`crate::known_agents::authenticate`] checks from which.
     pub fn admit_agent<'a>(&self, call: &'a Extensions) -> Result<&'a Connection, Status> {
-        let connection = call.get().filter(|it| admits_agent(&self.guard, it));
+        // The port checks that too, but only for the services that it knows.
+        let is_open = self.masters.identities().borrow().is_none();
+        let is_member =
+            |it: &&Connection| is_open || it.party.is_some_and(|it| it.may_act_as_agent());
+        let connection = call.get().filter(is_member).filter(|it| admits_agent(&self.guard, it));
         connection.ok_or_else(|| Status::permission_denied("not permitted to act as an agent"))
     }
 
