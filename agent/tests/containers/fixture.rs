@@ -9,6 +9,7 @@ use std::{
 use meros_agent::containerizer::{
     ContainerEvent, Containerizer, ContainerizerConfig, Found, LaunchSpec, WaitStatus,
 };
+use meros_launcher::tree::stat_fields;
 use meros_proto::{ids::ContainerId, v1};
 use tokio::sync::mpsc;
 
@@ -254,13 +255,16 @@ pub(crate) fn kill(pid: i32) {
 }
 
 pub(crate) async fn gone(pid: i32) {
-    eventually(|| (!is_alive(pid)).then_some(())).await;
+    // A zombie has also closed its files.
+    eventually(|| stat_fields(pid).is_none_or(|it| it[0] == "Z").then_some(())).await;
 }
 
 /// Whether a process exists and is not merely uncollected.
 pub(crate) fn is_alive(pid: i32) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/stat"))
-        .is_ok_and(|stat| !stat.rsplit_once(')').is_some_and(|(_, rest)| rest.starts_with(" Z")))
+    // Set before the kernel frees its memory, with the environment by which the launcher knows it. It is a zombie only later.
+    const PF_EXITING: u32 = 4;
+    let flags = stat_fields(pid).and_then(|it| it.get(6)?.parse::<u32>().ok());
+    flags.is_some_and(|flags| flags & PF_EXITING == 0)
 }
 
 /// Processes and cgroups of an instance.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use meros_agent::containerizer::WaitStatus;
 
-use crate::fixture::{Host, another_launcher, container, eventually, is_alive, kill};
+use crate::fixture::{Host, another_launcher, container, eventually, gone, is_alive, kill};
 
 /// A task whose processes ignore SIGTERM: itself, a child, and a grandchild in a session of its own
 /// whose parent is gone.
@@ -201,7 +201,7 @@ async fn a_second_kill_shortens_the_grace_of_a_program_that_outlives_its_shell()
         let shell = host.running("a", line).await;
         let program = host.process("program").await;
         host.containers.kill(container("a"), Duration::from_secs(600));
-        eventually(|| (!is_alive(shell)).then_some(())).await;
+        gone(shell).await;
         assert!(is_alive(program));
         host.containers.kill(container("a"), Duration::from_millis(100));
         assert_eq!(Host::exited(host.event().await).1, WaitStatus::Signaled(15));
