@@ -83,13 +83,19 @@ async fn masters_use_new_features_once_all_are_upgraded() {
     let at = masters[leads].address();
     let status = Process::run(&home, &["status", "--master", &at, "--marathon", &at]).await;
     assert!(status.stdout.contains("not finalized"), "{status:?}");
-    let finalized = Process::run(&home, &["upgrade", "--finalize", "--master", &at]).await;
-    assert!(finalized.stdout.contains("state      finalized"), "{finalized:?}");
+    // A busy machine can have an election at any time. A new leader knows the agent's release once that is back.
+    let to = json!({"master": masters[(leads + 1) % 3].address()});
+    masters[leads].api.send(Method::POST, "/masters/transfer", &to.to_string()).await;
+    until("the upgrade is finalized", async || {
+        let ended = Process::run(&home, &["upgrade", "--finalize", "--master", &at]).await;
+        if ended.stdout.contains("state      finalized") { Ok(()) } else { Err(ended.stderr) }
+    })
+    .await;
     let status = Process::run(&home, &["status", "--master", &at, "--marathon", &at]).await;
     assert!(!status.stdout.contains("not finalized"), "{status:?}");
 
     // After that no downgrade is possible.
-    let back = (leads + 1) % 3;
+    let back = (leader(&masters).await + 1) % 3;
     masters.remove(back).stop_allowing(CHANGING).await;
     let work_dir = home.join(&format!("master-{}", back + 1));
     let line = ["master", "--ip", "127.0.0.1", "--port", "0", "--work-dir", &work_dir];
