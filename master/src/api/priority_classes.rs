@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use meros_access::not_authorized;
-use meros_api::offers::Class;
+use meros_api::offers::{Class, ClassOrder};
 use meros_master_core::registry::PriorityClass;
 use meros_master_core::registry::ops::PriorityClassSet;
 use meros_master_core::{Answer, Input};
@@ -48,7 +48,7 @@ pub(crate) async fn answer(api: &Arc<Api>, mut request: Request) -> Response {
 }
 
 fn parse(body: &[u8]) -> Result<PriorityClassSet, String> {
-    let Class { name, priority, preempts, roles } =
+    let ClassOrder { name, priority, preempts, roles } =
         serde_json::from_slice(body).map_err(|error| format!("Invalid priority class: {error}"))?;
     let roles = roles.iter().map(|role| Role::parse(role)).collect::<Result<_, _>>();
     let roles = roles.map_err(|error| error.to_string())?;

@@ -93,8 +93,19 @@ pub struct Preemption {
 /// A priority class.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
+#[serde(default)]
 pub struct Class {
+    pub name: String,
+    pub priority: i32,
+    pub preempts: bool,
+    pub roles: Vec<String>,
+}
+
+/// Sets a [`Class`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ClassOrder {
     pub name: String,
     pub priority: i32,
     #[serde(default)]

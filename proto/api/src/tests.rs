@@ -93,7 +93,8 @@ fn bodies_of_agents_are_as_described() {
 #[test]
 fn bodies_of_offers_are_as_described() {
     check::<offers::Explanation>("master", &answer("get", "/why"));
-    check::<offers::Class>("master", &request("put", "/priority-classes"));
+    check::<Vec<offers::Class>>("master", &answer("get", "/priority-classes"));
+    check::<offers::ClassOrder>("master", &request("put", "/priority-classes"));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Subcommand;
-use meros_api::offers::Class;
+use meros_api::offers::{Class, ClassOrder};
 use meros_draft::json::items;
 use meros_proto::labels::PRIORITY_CLASS;
 use meros_sdk::http::Method;
@@ -53,7 +53,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     match order {
         Order::List(listing) => return list(&listing).await,
         Order::Set { name, priority, preempt, roles, cluster } => {
-            let body = json!(Class { name: name.clone(), priority, preempts: preempt, roles });
+            let body = json!(ClassOrder { name: name.clone(), priority, preempts: preempt, roles });
             Api::master(&cluster.master).call(Method::PUT, PATH, Some(&body)).await?;
             let preempts = if preempt { ", and preempts" } else { "" };
             outln!("class {name} has priority {priority}{preempts}");
