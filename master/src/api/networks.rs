@@ -18,7 +18,6 @@ use meros_plugin_api::authz::{Action, Object};
 use meros_proto::abilities::Ability;
 use meros_proto::caller::Caller;
 use meros_proto::networks::Member;
-use serde_json::json;
 use warp::reply::Response;
 
 use crate::api::{Api, why_network};
@@ -42,7 +41,7 @@ pub(crate) async fn answer(
     picture.hide_from(api, &request.caller);
     let is_encrypted = api.objects.read(|it| it.table.encrypts_networks());
     let text = match is_why {
-        true => json!(why_network::answer(api, picture, &request).await?).to_string(),
+        true => serde_json::to_vec(&why_network::answer(api, picture, &request).await?),
         false => {
             let on_agents = match request.query.filled("onAgents") {
                 Some(name) => Some(is_on_agents(api, name).await?),
@@ -50,12 +49,12 @@ pub(crate) async fn answer(
             };
             let render = move || {
                 let answer = picture.render(is_summary, is_encrypted);
-                json!(shown::Networks { on_agents, ..answer }).to_string()
+                serde_json::to_vec(&shown::Networks { on_agents, ..answer })
             };
             run_at_low_priority(render).await.ok_or_else(|| unavailable("it is stopping"))?
         }
     };
-    Ok(json(&request, text.into_bytes()))
+    Ok(json(&request, text.expect("texts and numbers are JSON")))
 }
 
 /// Whether an agent lists `name` among the networks of its own, such as bridges and those of its daemon.

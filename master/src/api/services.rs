@@ -16,7 +16,6 @@ use meros_proto::services::endpoint::Readiness;
 use meros_services::Entry;
 use meros_services::liveness::Report;
 use meros_services::routes::{self, Frontend};
-use serde_json::json;
 use warp::reply::Response;
 
 use crate::api::Api;
@@ -39,14 +38,16 @@ pub(crate) async fn answer(api: &Api, request: Request) -> Response {
             let awaited = api.endpoints.awaited_reports().await;
             let reports = api.endpoints.reports().await;
             let prefix = request.query.filled("task_prefix").unwrap_or_default().to_owned();
-            let text =
-                move || json!(render(&entries, &prefix, &reports, awaited, &viewer)).to_string();
+            let text = move || {
+                serde_json::to_vec(&render(&entries, &prefix, &reports, awaited, &viewer))
+                    .expect("texts and numbers are JSON")
+            };
             run_at_low_priority(text).await
         }
         None => None,
     };
     match rendered {
-        Some(text) => json(&request, text.into_bytes()),
+        Some(text) => json(&request, text),
         None => respond::text(StatusCode::SERVICE_UNAVAILABLE, "The endpoint table isn't ready"),
     }
 }
