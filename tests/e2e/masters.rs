@@ -403,10 +403,13 @@ async fn agents_frameworks_and_commands_leave_a_silent_leader_for_its_successor(
 
     silent.process.signal(Signal::STOP);
     let mut change = start(&["weights", "set", "a=2"]);
+    // A standby asks the leader whether the name is in use.
+    let mut creation = start(&["namespace", "create", "shop", "--master", &masters[0].address()]);
     for role in [&mut agent, &mut marathon, &mut batch] {
         role.process.logs("another master leads").await;
     }
     check(&change.ended().await, 0, &[]);
+    check(&creation.ended().await, 0, &[]);
     let successor = &masters[leader(&masters).await];
     assert_eq!(successor.api.get("/weights").await[0]["weight"], 2.0);
     registered(&successor.api, 1).await;

@@ -16,6 +16,7 @@ use meros_plugin_host::Host;
 use meros_runtime::tls::identity::Identities;
 use serde_json::json;
 use tokio::sync::Semaphore;
+use tonic::Code;
 
 use super::changes::Changes;
 use super::grants::Grants;
@@ -105,9 +106,13 @@ impl Secrets {
 
     /// Asks the leader what uses a secret, a config, a volume, a network, a range of addresses or the name of a namespace.
     pub async fn ask_for_user(&self, key: &Key) -> Result<Option<String>, ObjectError> {
-        Ok(match self.peers.other_leader() {
-            Some(leader) => self.peers.find_user(&leader, key).await?,
-            None => self.usage.find_user(key.clone()).await?,
+        let answer = match self.peers.other_leader() {
+            Some(leader) => self.peers.find_user(&leader, key).await,
+            None => self.usage.find_user(key.clone()).await,
+        };
+        answer.map_err(|status| match status.code() {
+            Code::Unavailable => ObjectError::NoLeader(status.message().to_owned()),
+            _ => status.into(),
         })
     }
 

@@ -43,10 +43,7 @@ impl Peers {
     }
 
     pub(super) fn other_leader(&self) -> Option<String> {
-        match &*self.registry.status().borrow() {
-            RaftStatus::Following { leader, .. } => Some(leader.internal.clone()),
-            _ => None,
-        }
+        followed(&self.registry.status().borrow()).map(str::to_owned)
     }
 
     /// Returns once a majority of voters has stored a key that this master has. The others fetch it.
@@ -93,7 +90,13 @@ impl Peers {
         let call = async {
             self.connect(leader).await?.find_user(SecretName { kind, namespace, name }).await
         };
-        let answer = timeout(ANSWER_TIMEOUT, call).await;
+        let mut status = self.registry.status();
+        let answer = tokio::select! {
+            answer = timeout(ANSWER_TIMEOUT, call) => answer,
+            _ = status.wait_for(|it| followed(it) != Some(leader)) => {
+                return Err(Status::unavailable("the leader is being replaced"));
+            }
+        };
         let answer = answer.map_err(|_| Status::unavailable("the leader didn't answer"))?;
         Ok(answer?.into_inner().task_id)
     }
@@ -109,6 +112,13 @@ impl Peers {
             identity.ok_or_else(|| Status::unavailable("this master has no certificate"))?;
         let channel = MasterConnector::new(Some(identity)).connect(address, ANSWER_TIMEOUT).await;
         channel.map(SecretPeersClient::new).map_err(Status::unavailable)
+    }
+}
+
+fn followed(status: &RaftStatus) -> Option<&str> {
+    match status {
+        RaftStatus::Following { leader, .. } => Some(&leader.internal),
+        _ => None,
     }
 }
 

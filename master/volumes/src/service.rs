@@ -344,7 +344,7 @@ impl VolumeService {
 
 fn status_of(error: ObjectError) -> Status {
     match error {
-        ObjectError::Unavailable(why) => Status::unavailable(why),
+        ObjectError::NoLeader(why) | ObjectError::Unavailable(why) => Status::unavailable(why),
         refusal => Status::failed_precondition(refusal.to_string()),
     }
 }

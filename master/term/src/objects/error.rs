@@ -21,6 +21,9 @@ pub enum ObjectError {
     /// The same, of a kind that clients treat specially.
     #[error("{1}")]
     NamedConflict(ErrorCode, String),
+    /// No leader can decide it yet, so the request can be repeated.
+    #[error("{0}")]
+    NoLeader(String),
     /// A change may have been committed nevertheless.
     #[error("{0}")]
     Unavailable(String),
@@ -46,6 +49,10 @@ impl From<ObjectError> for Rejection {
             ObjectError::Conflict(_) => StatusCode::CONFLICT,
             ObjectError::NamedConflict(code, message) => {
                 return Self::new(StatusCode::CONFLICT, message).with_code(code);
+            }
+            ObjectError::NoLeader(message) => {
+                return Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
+                    .with_code(ErrorCode::NoLeader);
             }
             ObjectError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
