@@ -222,3 +222,19 @@ async fn the_clusters_own_tokens_are_marked_and_go_only_by_force() {
     .await;
     master.stop().await;
 }
+
+#[tokio::test]
+async fn a_member_gets_the_status_as_json_without_the_masters_figures() {
+    let home = Home::new();
+    let master = start(&home, "master", "master", "--init").await;
+    admin(&home, &master, "namespace create shop").await;
+    let token = admin(&home, &master, "token create ann -n shop --policy viewer").await;
+    let ended = run(&home, &master, Some(&token), "status --json").await;
+    let status: serde_json::Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
+    assert!(status["master"].is_null() && status["attention"].is_array(), "{status}");
+
+    admin(&home, &master, "auth set-group staff viewer:shop").await;
+    let ended = run(&home, &master, None, "namespace remove shop --yes").await;
+    assert!(ended.stderr.contains("`meros token remove`"), "{ended:?}");
+    master.stop().await;
+}

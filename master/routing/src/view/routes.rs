@@ -108,7 +108,7 @@ impl Context<'_> {
     fn add_rule(&self, route: &Routed, rule: &Rule, checked: &mut CheckedRoute) {
         let serving = || self.gateways.iter().filter(|it| it.0.serves(rule));
         if self.gateways.is_empty() {
-            checked.note("no gateway is connected: start one with `meros gateway`".to_owned());
+            checked.note("no gateway is connected: start one with `meros gateway`, or wait 15 s if the leader has just changed".to_owned());
         } else if serving().next().is_none() {
             checked.note(format!("no gateway serves the group {}", rule.groups.join(" or ")));
         }

@@ -253,8 +253,7 @@ impl Api {
 
     /// Sends GET, and parses the answer.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        let answer = self.send(Method::GET, path, None).await?;
-        serde_json::from_slice(&answer.body).map_err(|error| self.unexpected(path, error))
+        self.parse(path, &self.send(Method::GET, path, None).await?)
     }
 
     /// Sends a request with a JSON body, and parses the answer; null if that has no body.
@@ -268,7 +267,7 @@ impl Api {
         if answer.body.is_empty() {
             return Ok(Value::Null);
         }
-        serde_json::from_slice(&answer.body).map_err(|error| self.unexpected(path, error))
+        self.parse(path, &answer)
     }
 
     /// Sends POST, and parses the answer.
@@ -277,8 +276,7 @@ impl Api {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, Failure> {
-        let answer = self.send(Method::POST, path, body).await?;
-        serde_json::from_slice(&answer.body).map_err(|error| self.unexpected(path, error))
+        self.parse(path, &self.send(Method::POST, path, body).await?)
     }
 
     /// Sends a call of the operator API of a master or an agent: `name` in lower case, with its message.
@@ -428,8 +426,14 @@ impl Api {
                 let hint = format!("the ACLs of {} don't allow {method} {path} with this credential", self.role);
                 Err(self.rejected(&answer).or_hint(hint))
             }
-            StatusCode::BAD_REQUEST if code == Some(ErrorCode::TlsRequired) && self.lacks_context() => {
+            StatusCode::BAD_REQUEST if code == Some(ErrorCode::TlsRequired) && self.lacks_context() && self.is_local() => {
                 Err(self.rejected(&answer).hint(NO_CONTEXT_HINT))
+            }
+            _ if code == Some(ErrorCode::LeaderSilent) && !request.method.is_safe() => {
+                Err(self.rejected(&answer).hint("the change may have taken effect: check that before you repeat it"))
+            }
+            _ if code == Some(ErrorCode::HasOutsideMembers) => {
+                Err(self.rejected(&answer).hint("take them away first, with `meros auth set-group` or `meros token remove`"))
             }
             StatusCode::NOT_FOUND if request.path.starts_with("/objects/") && predates_objects(&answer) => {
                 let what = "this needs masters of Meros 0.3.0 or later".to_owned();
@@ -451,6 +455,10 @@ impl Api {
         Failure::from_answer(answer.status, what, &body).with_code(code_of(answer))
     }
 
+    fn is_local(&self) -> bool {
+        is_loopback(self.servers.current().trim_start_matches("http://"))
+    }
+
     fn lacks_context(&self) -> bool {
         self.credential.is_none() && Path::new(CLUSTER_SETTINGS).exists()
     }
@@ -466,6 +474,9 @@ impl Api {
                 "https:// without a port means 443; masters listen on 5050"
             }
             _ if self.lacks_context() => NO_CONTEXT_HINT,
+            _ if self.audience.get() == Some(Audience::Master) && self.credential.is_some() => {
+                "check that the masters run and can be reached from here; `meros context list` shows their addresses"
+            }
             _ if self.audience.get() == Some(Audience::Master) => MASTER_HINT,
             Role::Master => MASTER_HINT,
             Role::Marathon => {
@@ -479,6 +490,10 @@ impl Api {
             }
         };
         Failure::new(what).hint(hint).unanswered()
+    }
+
+    fn parse<T: DeserializeOwned>(&self, path: &str, answer: &Response) -> Result<T, Failure> {
+        serde_json::from_slice(&answer.body).map_err(|error| self.unexpected(path, error))
     }
 
     fn unexpected(&self, path: &str, error: serde_json::Error) -> Failure {

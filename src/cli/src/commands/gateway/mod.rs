@@ -41,6 +41,6 @@ pub(crate) async fn run(Order::List(listing): Order) -> Result<(), Failure> {
             problems,
         ]);
     }
-    table.print("no gateway is connected: start one with `meros gateway`");
+    table.print("no gateway is connected: start one with `meros gateway`, or wait 15 s if the leader has just changed");
     Ok(())
 }

@@ -52,7 +52,7 @@ pub(crate) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> 
     let findings = attention::find(&master, &agents, asked, &batch.api()).await;
     if listing.format.is_data() {
         listing.format.print(&json!({
-            "master": metrics?,
+            "master": metrics.ok(),
             "marathon": marathon.ok(),
             "attention": findings.problems,
             "unchecked": findings.unchecked,
