@@ -44,7 +44,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-services",
         ],
     ),
-    ("meros-web", &["meros-proto", "meros-runtime"]),
+    ("meros-web", &["meros-api", "meros-proto", "meros-runtime"]),
     ("meros-plugin-api", &["meros-proto"]),
     ("meros-plugin-host", &["meros-plugin-api", "meros-proto", "meros-runtime"]),
     ("meros-csi", &["meros-plugin-host", "meros-proto", "meros-volumes"]),

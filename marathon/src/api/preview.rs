@@ -2,6 +2,7 @@
 //!
 //! A path of its own, because older servers would ignore a parameter and deploy the definition.
 
+use meros_api::previews::Preview;
 use meros_marathon_core::apps::RunSpec;
 use meros_plugin_api::authz::Action;
 use meros_service::http::{ApiError, Reply, Request, render};
@@ -27,7 +28,7 @@ pub(super) async fn answer(api: &Api, request: &Request, kind: &str) -> Result<R
             let [before, after] = [&it.before, &it.after].map(|spec| spec.as_deref().map(compared));
             diff::change(id.as_str(), before.as_ref(), after.as_ref())
         });
-        let reply = Reply::ok(&json!({"changes": Value::from_iter(changes)}));
+        let reply = Reply::ok(&Preview { changes: changes.collect() });
         Ok(changes::warn_of_lost_files(reply, &done))
     })
     .await

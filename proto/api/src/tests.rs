@@ -6,8 +6,8 @@ use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
 use crate::{
-    agents, apps, backups, gateways, hosts, jobs, masters, networks, offers, services, sessions,
-    usage,
+    agents, apps, backups, gateways, hosts, jobs, masters, networks, offers, previews, services,
+    sessions, usage,
 };
 
 fn description(role: &str) -> Value {
@@ -160,4 +160,9 @@ fn bodies_of_backups_are_as_described() {
 fn bodies_of_hosts_are_as_described() {
     check::<hosts::PullEvent>("agent", "/components/schemas/PullEvent");
     check::<hosts::DockerVolume>("agent", &answer("get", "/docker-volume"));
+}
+
+#[test]
+fn bodies_of_previews_are_as_described() {
+    check::<previews::Preview>("batch", &answer("post", "/v1/batch/preview"));
 }

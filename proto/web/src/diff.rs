@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use meros_api::previews::Change;
+use serde_json::Value;
 use similar::TextDiff;
 
 /// After this time the result is still correct, but longer than necessary.
@@ -17,13 +18,13 @@ pub fn unified(before: Option<&Value>, after: Option<&Value>) -> String {
 }
 
 /// One entry of `changes` in the response to a preview.
-pub fn change(id: &str, before: Option<&Value>, after: Option<&Value>) -> Value {
+pub fn change(id: &str, before: Option<&Value>, after: Option<&Value>) -> Change {
     let action = match (before, after) {
         (None, _) => "create",
         (_, None) => "remove",
         _ => "update",
     };
-    json!({"id": id, "action": action, "diff": unified(before, after)})
+    Change::new(id, action, Some(unified(before, after)))
 }
 
 pub fn show(unified: &str) -> Markup {

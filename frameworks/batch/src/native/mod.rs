@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_api::jobs::Runs;
+use meros_api::previews::Preview;
 use meros_batch_core::run::{Parameters, RunId};
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::JobSpec;
@@ -182,7 +183,7 @@ async fn preview(cx: Context<'_>) -> Outcome {
         (old.map(|old| document::tidy(json!(old))), Some(document::tidy(json!(new))));
     let change =
         (before != after).then(|| meros_web::diff::change(&id, before.as_ref(), after.as_ref()));
-    Ok(Reply::ok(&json!({"changes": change.as_slice()})))
+    Ok(Reply::ok(&Preview { changes: Vec::from_iter(change) }))
 }
 
 /// Checks a job without its planned parents. Returns the stored one.

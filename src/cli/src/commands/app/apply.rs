@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use meros_api::previews::{self, Preview};
 use meros_draft::json::{items, text};
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -64,7 +65,7 @@ pub(crate) async fn run(Flags { files, dry_run, change, batch }: Flags) -> Resul
             format!("/v1/batch/preview?{}", Vec::from_iter(new_parents).join("&")),
         );
         let found = preview(&batch, &path, job, &|path| Some(source.field(id, path))).await?;
-        planned.extend(found.iter().filter(|it| it["action"] == "create").map(|_| id));
+        planned.extend(found.iter().filter(|it| it.action == "create").map(|_| id));
         changes.extend(found);
     }
     match change.format.is_data() {
@@ -100,9 +101,9 @@ pub(crate) async fn preview(
     path: &str,
     body: &Value,
     locate: &dyn Fn(&str) -> Option<String>,
-) -> Result<Vec<Value>, Failure> {
-    match api.call(Method::POST, path, Some(body)).await {
-        Ok(answer) => Ok(items(&answer["changes"]).cloned().collect()),
+) -> Result<Vec<previews::Change>, Failure> {
+    match api.post(path, Some(body)).await {
+        Ok(Preview { changes }) => Ok(changes),
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
             Err(failure.hint("this server has no previews; use `meros app deploy`"))
         }
@@ -134,12 +135,17 @@ fn parents_first(mut open: Vec<Job>) -> Result<Vec<Job>, Failure> {
     Ok(sorted)
 }
 
-pub(crate) fn print(changes: &[Value], dry_run: bool) {
+pub(crate) fn print(changes: &[previews::Change], dry_run: bool) {
     for change in changes {
-        outln!("{} {}", text(&change["action"]), escape(text(&change["id"])));
+        outln!("{} {}", change.action, escape(&change.id));
         // Something new is its file plus all defaults.
-        for line in
-            text(&change["diff"]).lines().filter(|_| change["action"] == "update").map(escape)
+        for line in change
+            .diff
+            .as_deref()
+            .unwrap_or_default()
+            .lines()
+            .filter(|_| change.action == "update")
+            .map(escape)
         {
             match line.chars().next().filter(|_| table::colours()) {
                 Some('+') => outln!("\x1b[32m{line}\x1b[0m"),

@@ -1,6 +1,7 @@
 //! `meros app history` and `meros app rollback`: the revisions of an app or a pod.
 
 use meros_api::apps::{Revisions, Rollback};
+use meros_api::previews;
 use meros_draft::json::{items, text};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -92,7 +93,7 @@ pub(super) async fn run(
         };
     if !change.format.is_data() {
         outln!("{id} goes back to revision {} ({})", preview.revision, preview.state);
-        apply::print(&[json!({"action": "update", "id": id, "diff": preview.diff})], dry_run);
+        apply::print(&[previews::Change::new(&id, "update", Some(preview.diff.clone()))], dry_run);
     } else if dry_run {
         change.format.print(&json!(preview));
     }

@@ -1,5 +1,6 @@
 //! Marathon's versions of an app, a pod or a group: one for each change, also of the number of instances.
 
+use meros_api::previews;
 use meros_draft::json::{items, text};
 use meros_proto::time::Timestamp;
 use meros_sdk::http::Method;
@@ -78,7 +79,7 @@ pub(super) async fn roll_back(
         outln!("{} goes back to version {version}", found.id);
         apply::print(&changes, dry_run);
     } else if dry_run {
-        change.format.print(&changes.into());
+        change.format.print(&json!(changes));
     }
     if dry_run {
         return Ok(());
@@ -99,12 +100,12 @@ pub(super) async fn roll_back(
 }
 
 /// In the form of `meros apply`, with a line for each field that changes.
-fn differences(now: &[Found], then: &[Found]) -> Vec<Value> {
+fn differences(now: &[Found], then: &[Found]) -> Vec<previews::Change> {
     let removed = now.iter().filter(|it| then.iter().all(|kept| kept.id != it.id));
-    let removed = removed.map(|it| json!({"action": "remove", "id": it.id}));
+    let removed = removed.map(|it| previews::Change::new(&it.id, "remove", None));
     let changed = then.iter().filter_map(|it| {
         let Some(old) = now.iter().find(|old| old.id == it.id) else {
-            return Some(json!({"action": "create", "id": it.id}));
+            return Some(previews::Change::new(&it.id, "create", None));
         };
         let lines = |sign: char, own: &Value, other: &Value| -> String {
             let fields = own.as_object().into_iter().flatten();
@@ -114,7 +115,7 @@ fn differences(now: &[Found], then: &[Found]) -> Vec<Value> {
         };
         let diff = lines('-', &old.definition, &it.definition)
             + &lines('+', &it.definition, &old.definition);
-        (!diff.is_empty()).then(|| json!({"action": "update", "id": it.id, "diff": diff}))
+        (!diff.is_empty()).then(|| previews::Change::new(&it.id, "update", Some(diff)))
     });
     changed.chain(removed).collect()
 }

@@ -3,6 +3,7 @@
 //! Removing an app deletes its persistent volumes, so such an app is suspended instead, unless the user asks for
 //! that.
 
+use meros_api::previews;
 use meros_draft::json::{items, text};
 use meros_draft::{has_persistent_volume, named_volumes};
 use meros_objects::Key;
@@ -162,17 +163,16 @@ impl ChangeFlags {
         members.map(removal).collect()
     }
 
-    pub(super) fn print(&self, removals: &[Removal<'_>], changes: Vec<Value>) {
-        let removed = removals.iter().map(
-            |it| json!({"id": it.id, "action": if it.keeps_data { "suspend" } else { "remove" }}),
-        );
+    pub(super) fn print(&self, removals: &[Removal<'_>], changes: Vec<previews::Change>) {
+        let removed = removals.iter().map(|it| {
+            previews::Change::new(it.id, if it.keeps_data { "suspend" } else { "remove" }, None)
+        });
         let mut all = Vec::from_iter(removed.chain(changes));
         if self.change.format.is_data() {
             self.change.format.print(&json!({"changes": all}));
         } else {
-            for change in &mut all {
-                let lines = text(&change["diff"]).lines().map(shortened);
-                change["diff"] = Vec::from_iter(lines).join("\n").into();
+            for diff in all.iter_mut().filter_map(|it| it.diff.as_mut()) {
+                *diff = Vec::from_iter(diff.lines().map(shortened)).join("\n");
             }
             apply::print(&all, self.dry_run);
         }

@@ -1,7 +1,7 @@
 //! Keeps an unchanged file from restarting services of a release whose private ports were open.
 
+use meros_api::previews::Preview;
 use meros_draft::json::{items, text};
-use meros_sdk::http::Method;
 use meros_services::labels::{PRIVATE, PUBLISH_LOCAL};
 use serde_json::Value;
 
@@ -25,13 +25,13 @@ pub(super) async fn keep(marathon: &Api, group: &Value, definitions: &mut Value)
         app
     });
     // The real preview reports what is wrong.
-    let Ok(preview) =
-        marathon.call(Method::POST, "/v2/preview/apps", Some(&unscaled.collect())).await
+    let Ok(Preview { changes }) =
+        marathon.post("/v2/preview/apps", Some(&unscaled.collect())).await
     else {
         return;
     };
     for app in definitions.iter_mut().filter(|app| gains_labels(app)) {
-        if items(&preview["changes"]).all(|change| change["id"] != app["id"]) {
+        if changes.iter().all(|change| change.id != app["id"]) {
             errln!(
                 "warning: the private ports of {} are open to all hosts until its next change; --close-ports restarts it",
                 text(&app["id"])

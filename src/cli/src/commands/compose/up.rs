@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use meros_api::previews;
 use meros_compose::{Job, Kind, Stack, Work};
 use meros_draft::json::{items, text};
 use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE};
@@ -54,7 +55,7 @@ pub(super) struct UpFlags {
 struct Preview {
     /// Those of the apps, as they are sent.
     definitions: Value,
-    changes: Vec<Value>,
+    changes: Vec<previews::Change>,
     changes_apps: bool,
 }
 
@@ -119,7 +120,7 @@ pub(super) async fn run(
     }
     let (stack, Preview { definitions, changes, changes_apps }) = (&stack, checked);
     let locate = |path: &str| stack.locate(path);
-    let changed = changes.iter().map(|it| text(&it["id"]).to_owned()).collect();
+    let changed = changes.iter().map(|it| it.id.clone()).collect();
     flags.print(&removals, changes);
     if flags.dry_run {
         marathon.print_warnings(&locate);
