@@ -11,6 +11,7 @@ use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, StatusCode};
 use meros_access::{Guard, Subject, not_authorized};
+use meros_api::space::Space;
 use meros_master_secrets::Secrets;
 use meros_master_term::objects::{ObjectError, Objects, check_removal};
 use meros_master_term::request::{self, Request, is_read};
@@ -246,8 +247,8 @@ impl ObjectRoutes {
         let stores = self.objects.store().stores_of(&object.key.name).await?;
         let stored: u64 = stores.iter().map(|it| it.1).sum();
         object.status = serde_json::json!({"space": {
-            "objects": {"used": account.used, "limit": account.share},
-            "stores": {"used": stored, "limit": spec.limit(Limit::StoreBytes)},
+            "objects": Space { used: account.used, limit: account.share },
+            "stores": Space { used: stored, limit: spec.limit(Limit::StoreBytes) },
         }});
         Ok(())
     }

@@ -136,3 +136,13 @@ pub struct Orphan {
     pub instance: String,
     pub app_id: String,
 }
+
+/// Gives an [`Orphan`] back to its app. Marathon reads it field by field, to name each wrong one as its API does.
+#[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct AdoptOrder {
+    pub instance: String,
+    pub agent: String,
+    /// In an ordered app.
+    pub number: Option<u32>,
+}

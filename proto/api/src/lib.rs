@@ -19,6 +19,7 @@ pub mod offers;
 pub mod previews;
 pub mod services;
 pub mod sessions;
+pub mod space;
 pub mod usage;
 
 #[cfg(test)]

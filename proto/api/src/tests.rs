@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     agents, apps, backups, gateways, hosts, jobs, masters, networks, offers, previews, services,
-    sessions, usage,
+    sessions, space, usage,
 };
 
 fn description(role: &str) -> Value {
@@ -146,6 +146,7 @@ fn bodies_of_apps_are_as_described() {
     check::<apps::Rollback>("marathon", &answer("get", "/v2/rollbacks/{app}"));
     check::<apps::Relocations>("marathon", &answer("get", "/v2/relocations"));
     check::<apps::Orphans>("marathon", &answer("get", "/v2/orphans"));
+    check::<apps::AdoptOrder>("marathon", &request("post", "/v2/orphans/adopt"));
     check::<apps::Orphan>("marathon", &answer("post", "/v2/orphans/adopt"));
 }
 
@@ -165,4 +166,10 @@ fn bodies_of_hosts_are_as_described() {
 #[test]
 fn bodies_of_previews_are_as_described() {
     check::<previews::Preview>("batch", &answer("post", "/v1/batch/preview"));
+}
+
+#[test]
+fn bodies_of_space_are_as_described() {
+    check::<space::Space>("batch", &answer("get", "/v1/batch/space/{namespace}"));
+    check::<space::Space>("marathon", &answer("get", "/v2/space/{namespace}"));
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use meros_api::jobs::Runs;
 use meros_api::previews::Preview;
+use meros_api::space::Space;
 use meros_batch_core::run::{Parameters, RunId};
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::JobSpec;
@@ -148,7 +149,7 @@ async fn space(cx: Context<'_>, namespace: &str) -> Outcome {
     let missing = || ApiError::not_found(format!("There is no namespace {namespace}"));
     let (used, limit) =
         cx.ask(move |batch| Ok(batch.space_of(&name))).await?.ok_or_else(missing)?;
-    Ok(Reply::ok(&json!({"used": used, "limit": limit})))
+    Ok(Reply::ok(&Space { used, limit }))
 }
 
 /// The job in the request's body, and whether that says if it is suspended.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meros_api::apps::Orphans;
+use meros_api::apps::{AdoptOrder, Orphans};
 use meros_draft::json::{items, text};
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -117,7 +117,8 @@ async fn adopt(orphan: &Orphan, number: Option<u32>, cluster: &Cluster) -> Resul
             Failure::new(format!("{} can't use the volumes of {instance}", found.id)).hint(hint)
         );
     }
-    let body = json!({"instance": instance, "agent": orphan.agent, "number": number});
+    let body =
+        json!(AdoptOrder { instance: instance.clone(), agent: orphan.agent.clone(), number });
     let option = |path: &str| (path == "/number").then(|| "--number".to_owned());
     let adopted = marathon.call(Method::POST, "/v2/orphans/adopt", Some(&body)).await;
     adopted.map_err(|failure| failure.name_fields(option))?;

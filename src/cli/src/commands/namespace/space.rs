@@ -1,7 +1,8 @@
 //! What a namespace uses of its share of the store. Each role knows its own part.
 
+use meros_api::space::Space;
 use meros_sdk::http::StatusCode;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::contents::{Addresses, Listed};
 use crate::client::api::Api;
@@ -26,8 +27,8 @@ pub(super) async fn of(
         if !is_listed && Credential::token().is_none() {
             continue;
         }
-        match api.get::<Value>(&format!("{path}/{name}")).await {
-            Ok(found) => space[part] = found,
+        match api.get::<Space>(&format!("{path}/{name}")).await {
+            Ok(found) => space[part] = json!(found),
             Err(failure) if !is_listed || failure.has_status(StatusCode::NOT_FOUND) => {}
             Err(failure) => errln!("warning: the space of its {part} is unknown: {failure}"),
         }
