@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use meros_access::{Guard, not_authorized};
+use meros_api::plugins::Plugins;
 use meros_master_term::jsonp::json;
 use meros_master_term::request::{self, Request, is_read};
 use meros_master_term::respond;
@@ -23,5 +24,5 @@ fn answer(host: &Host, guard: &Guard, request: &Request) -> Response {
         let refusal = not_authorized("read this endpoint", Action::ViewFlags);
         return respond::text(StatusCode::FORBIDDEN, refusal);
     }
-    json(request, serde_json::json!({"plugins": host.health()}).to_string().into_bytes())
+    json(request, serde_json::json!(Plugins { plugins: host.health() }).to_string().into_bytes())
 }

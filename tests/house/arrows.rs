@@ -46,7 +46,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("meros-web", &["meros-api", "meros-proto", "meros-runtime"]),
     ("meros-plugin-api", &["meros-proto"]),
-    ("meros-plugin-host", &["meros-plugin-api", "meros-proto", "meros-runtime"]),
+    ("meros-plugin-host", &["meros-api", "meros-plugin-api", "meros-proto", "meros-runtime"]),
     ("meros-csi", &["meros-plugin-host", "meros-proto", "meros-volumes"]),
     ("meros-access", &["meros-objects", "meros-plugin-api", "meros-proto", "meros-runtime"]),
     ("meros-launcher", &["meros-proto", "meros-runtime"]),

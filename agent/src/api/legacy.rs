@@ -1,6 +1,7 @@
 //! The endpoints that tools read since before there was an operator API.
 
 use http::StatusCode;
+use meros_api::plugins::Plugins;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::versions::MESOS_VERSION;
 use meros_runtime::logging;
@@ -39,7 +40,7 @@ impl Api {
             Route::Plugins => {
                 let mut all = self.plugins.health();
                 all.extend(self.volumes.iter().flat_map(|it| it.csi_drivers().health()));
-                Answer::json(&json!({ "plugins": all }), callback)
+                Answer::json(&json!(Plugins { plugins: all }), callback)
             }
             _ => {
                 let view = match self.view(request).await {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use meros_api::plugins::{MarathonPlugin, MarathonPlugins};
 use meros_plugin_api::authz::Action;
 use meros_proto::versions::MARATHON_VERSION;
 use meros_runtime::spawn::spawn;
@@ -55,11 +56,14 @@ pub(crate) fn config(api: &Api, request: &Request) -> Result<Reply, ApiError> {
 
 /// GET `/v2/plugins`
 pub(crate) fn plugins(api: &Api) -> Reply {
-    let shown = api.term.plugins.health().into_iter().map(|it| {
-        let id = &it.status.name;
-        json!({"id": id, "plugin": it.point, "implementation": id, "tags": [], "info": it})
+    let shown = api.term.plugins.health().into_iter().map(|info| MarathonPlugin {
+        id: info.name.clone(),
+        plugin: info.point.clone(),
+        implementation: info.name.clone(),
+        tags: Vec::new(),
+        info,
     });
-    Reply::ok(&json!({"plugins": Vec::from_iter(shown)}))
+    Reply::ok(&MarathonPlugins { plugins: shown.collect() })
 }
 
 /// GET `/v2/info`

@@ -76,7 +76,7 @@ impl Drivers {
             {
                 (status.state, status.error) = (State::Failed, Some(format!("it {why}")));
             }
-            Health { point: POINT, status }
+            status.into_health(POINT)
         };
         self.all().map(of).collect()
     }

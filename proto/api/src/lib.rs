@@ -16,6 +16,7 @@ pub mod jobs;
 pub mod masters;
 pub mod networks;
 pub mod offers;
+pub mod plugins;
 pub mod previews;
 pub mod services;
 pub mod sessions;

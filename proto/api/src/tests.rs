@@ -6,8 +6,8 @@ use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
 use crate::{
-    agents, apps, backups, gateways, hosts, jobs, masters, networks, offers, previews, services,
-    sessions, space, usage,
+    agents, apps, backups, gateways, hosts, jobs, masters, networks, offers, plugins, previews,
+    services, sessions, space, usage,
 };
 
 fn description(role: &str) -> Value {
@@ -172,4 +172,9 @@ fn bodies_of_previews_are_as_described() {
 fn bodies_of_space_are_as_described() {
     check::<space::Space>("batch", &answer("get", "/v1/batch/space/{namespace}"));
     check::<space::Space>("marathon", &answer("get", "/v2/space/{namespace}"));
+}
+
+#[test]
+fn bodies_of_plugins_are_as_described() {
+    check::<plugins::Plugins>("master", &answer("get", "/plugins"));
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use meros_api::jobs::Runs;
+use meros_api::plugins::Plugins;
 use meros_api::previews::Preview;
 use meros_api::space::Space;
 use meros_batch_core::run::{Parameters, RunId};
@@ -67,7 +68,7 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
         ("GET", ["space", namespace]) => space(cx, namespace).await,
         ("GET", ["plugins"]) => {
             cx.authorize(ViewSystem, "/v1/batch/plugins")?;
-            Ok(Reply::ok(&json!({"plugins": cx.api.term.plugins.health()})))
+            Ok(Reply::ok(&Plugins { plugins: cx.api.term.plugins.health() }))
         }
         ("GET", ["events"]) => {
             cx.authorize(ViewSystem, "/v1/batch/events")?;

@@ -4,27 +4,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use serde::Serialize;
+use meros_api::plugins::Health;
 
 use super::call::{Plugin, SOCKET_VARIABLE, VERSION, description, handshake};
 use super::point::Point;
 use super::secrets::check_scheme;
 use crate::flags::Directory;
-use crate::supervision::{Description, Folder, Plugins, Protocol, Socket, Status};
+use crate::supervision::{Description, Folder, Plugins, Protocol, Socket};
 
 /// The plugins of one point. Clones share them, and the default has none.
 #[derive(Debug, Clone, Default)]
 pub struct Host(Option<(Point, Arc<Plugins>)>);
-
-/// What the roles' APIs show of a plugin.
-#[derive(Debug, Clone, Serialize)]
-pub struct Health {
-    /// The name of its point.
-    pub point: &'static str,
-    /// Its process.
-    #[serde(flatten)]
-    pub status: Status,
-}
 
 impl Host {
     /// Runs the programs in the point's folder of `directory`. Doesn't wait for them.
@@ -51,7 +41,7 @@ impl Host {
 
     /// Of all plugins.
     pub fn health(&self) -> Vec<Health> {
-        let of = |it: Plugin| Health { point: it.point.name(), status: it.supervised.status() };
+        let of = |it: Plugin| it.supervised.status().into_health(it.point.name());
         self.all().into_iter().map(of).collect()
     }
 

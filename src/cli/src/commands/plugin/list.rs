@@ -2,9 +2,10 @@
 
 use futures_util::{StreamExt, stream};
 use meros_api::masters::Masters;
-use meros_draft::json::{items, text};
+use meros_api::plugins::{Health, MarathonPlugins, Plugins};
 use meros_sdk::http::StatusCode;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
 use crate::client::addresses::BatchAddress;
 use crate::client::api::Api;
@@ -31,22 +32,39 @@ struct Server {
     path: &'static str,
 }
 
+impl Server {
+    async fn plugins(&self) -> Result<Vec<Health>, Failure> {
+        if self.role == "marathon" {
+            let MarathonPlugins { plugins } = self.api.get(self.path).await?;
+            return Ok(plugins.into_iter().map(|it| it.info).collect());
+        }
+        Ok(self.api.get::<Plugins>(self.path).await?.plugins)
+    }
+}
+
+#[derive(Serialize)]
+struct Listed {
+    role: &'static str,
+    host: String,
+    #[serde(flatten)]
+    health: Health,
+}
+
 /// A server that doesn't answer hides no plugins of the others.
 pub(super) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> {
     let framework = |role, api, path| Server { role, name: String::new(), api, path };
     let mut servers = masters_and_agents(&listing.cluster.master).await?;
     servers.push(framework("marathon", Api::marathon(&listing.cluster.marathon), "/v2/plugins"));
     servers.push(framework("batch", batch.api(), "/v1/batch/plugins"));
-    let ask = async |server: Server| (server.api.get::<Value>(server.path).await, server);
+    let ask = async |server: Server| (server.plugins().await, server);
     let answers: Vec<_> = stream::iter(servers).map(ask).buffered(AGENTS_AT_ONCE).collect().await;
     let (mut all, mut result) = (Vec::new(), Ok(()));
     for (answer, Server { role, name, .. }) in answers {
         match answer {
-            Ok(answer) => all.extend(items(&answer["plugins"]).filter_map(|it| {
-                // Marathon has it within the fields of its own API.
-                let mut plugin = it.get("info").unwrap_or(it).as_object()?.clone();
-                plugin.extend([("role".to_owned(), json!(role)), ("host".to_owned(), json!(name))]);
-                Some(Value::Object(plugin))
+            Ok(found) => all.extend(found.into_iter().map(|health| Listed {
+                role,
+                host: name.clone(),
+                health,
             })),
             // Earlier releases have no plugins.
             Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {}
@@ -55,28 +73,23 @@ pub(super) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> 
             Err(failure) => result = Err(failure.about(&format!("{role} {name}"))),
         }
     }
-    all.sort_by(|a, b| text(&a["name"]).cmp(text(&b["name"])));
+    all.sort_by(|a, b| a.health.name.cmp(&b.health.name));
     if listing.format.is_data() {
-        listing.format.print(&Value::from(all));
+        listing.format.print(&json!(all));
         return result;
     }
     let mut table =
         Table::new(&["PLUGIN", "POINT", "ON", "STATE", "VERSION", "RESTARTS", "LAST ERROR"]);
-    for plugin in &all {
-        let cell = |key: &str| {
-            Some(text(&plugin[key])).filter(|it| !it.is_empty()).unwrap_or("-").to_owned()
-        };
-        let place =
-            format!("{} {}", text(&plugin["role"]), text(&plugin["host"])).trim_end().to_owned();
-        let restarts = plugin["restarts"].to_string();
+    let cell = |text: String| if text.is_empty() { "-".to_owned() } else { text };
+    for Listed { role, host, health } in all {
         table.row(vec![
-            cell("name"),
-            cell("point"),
-            place,
-            cell("state"),
-            cell("version"),
-            restarts,
-            cell("error"),
+            cell(health.name),
+            cell(health.point),
+            format!("{role} {host}").trim_end().to_owned(),
+            cell(health.state),
+            cell(health.version),
+            health.restarts.to_string(),
+            cell(health.error.unwrap_or_default()),
         ]);
     }
     table.print("no plugins are installed");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_api::masters::{Master, Masters};
+use meros_api::plugins::{Health, MarathonPlugins};
 use meros_draft::json::{items, text};
 use meros_sdk::http::StatusCode;
 use meros_web::attention::{self, Problem};
@@ -89,8 +90,8 @@ pub(super) async fn find(
     all.extend(missing_tokens(master, &summary).await);
     if let Ok(marathon) = marathon {
         // Members of a namespace may not see them.
-        let plugins: Value = marathon.get("/v2/plugins").await.unwrap_or_default();
-        all.extend(items(&plugins["plugins"]).filter_map(|it| of_plugin(&it["info"])));
+        let MarathonPlugins { plugins } = marathon.get("/v2/plugins").await.unwrap_or_default();
+        all.extend(plugins.into_iter().filter_map(|it| of_plugin(it.info)));
     }
     all.extend(apps.iter().filter_map(of_app));
     all.extend(jobs.iter().filter_map(of_job));
@@ -172,10 +173,15 @@ async fn missing_tokens(master: &Api, summary: &Value) -> Vec<Problem> {
     absent.iter().filter_map(|it| attention::of_missing_token(text(&it["name"]), &names)).collect()
 }
 
-fn of_plugin(plugin: &Value) -> Option<Problem> {
-    let state = plugin["state"].as_str().filter(|it| *it != "running")?.to_owned();
-    let detail = format!("no app can be changed: {}", text(&plugin["error"]));
-    Some(Problem { kind: "plugin", name: text(&plugin["name"]).to_owned(), state, detail })
+fn of_plugin(Health { name, state, error, .. }: Health) -> Option<Problem> {
+    let detail = format!("no app can be changed: {}", error.unwrap_or_default());
+    // The plugins of other Marathons have no state.
+    (!state.is_empty() && state != "running").then_some(Problem {
+        kind: "plugin",
+        name,
+        state,
+        detail,
+    })
 }
 
 fn of_app(app: &Status) -> Option<Problem> {
