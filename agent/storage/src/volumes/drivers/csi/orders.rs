@@ -1,6 +1,7 @@
 //! Tells the masters which drivers work here, and expands and deletes the volumes that the leader names.
 
 use std::collections::HashSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,16 +10,19 @@ use meros_agent_base::mailbox::Mailbox;
 use meros_agent_core::Input;
 use meros_link::volumes::{CsiDrivers, Volume};
 use meros_runtime::backoff::Backoff;
+use meros_runtime::follow::{MasterStream, follow};
 use meros_runtime::sync::lock;
 use meros_volumes::Storage;
 use meros_volumes::csi::{Change, ResizeStep};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
+use tonic::Status;
 use tracing::{info, warn};
 
 use super::Csi;
 use crate::volumes::folder::Record;
+use crate::volumes::leader::Session;
 use crate::volumes::state::Volumes;
 
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -84,26 +88,13 @@ impl Volumes {
         mut drivers: watch::Receiver<Vec<String>>,
         orders: &watch::Sender<Vec<Volume>>,
     ) {
-        let mut sessions = self.leader.session.subscribe();
         loop {
             let entries = drivers.borrow_and_update().clone();
-            let is_able = sessions.borrow_and_update().is_some() && !entries.is_empty();
-            let receive = async {
-                let stream = self.leader.call(|mut client, agent| {
-                    let request = CsiDrivers { agent: Some(agent), entries: entries.clone() };
-                    async move { client.serve_csi(request).await }
-                });
-                if let Ok(mut stream) = stream.await {
-                    while let Ok(Some(next)) = stream.message().await {
-                        orders.send_replace(next.volumes);
-                    }
-                }
-                sleep(RETRY_MIN).await;
-            };
+            let stream = OrderStream { entries: &entries, orders };
+            let receive = follow(self.leader.session.subscribe(), Option::clone, stream);
             tokio::select! {
-                () = receive, if is_able => {}
+                () = receive, if !entries.is_empty() => return,
                 _ = drivers.changed() => {}
-                _ = sessions.changed() => {}
             }
             orders.send_replace(Vec::new());
         }
@@ -163,6 +154,34 @@ impl Volumes {
             self.drop_slot(&record.key(), slot);
         }
         expanded
+    }
+}
+
+/// The leader's orders for the drivers that `entries` describe.
+struct OrderStream<'a> {
+    entries: &'a [String],
+    orders: &'a watch::Sender<Vec<Volume>>,
+}
+
+impl MasterStream<Arc<Session>> for OrderStream<'_> {
+    const PAUSES: Backoff = Backoff::new(RETRY_MIN, RETRY_MIN);
+
+    async fn carry(
+        &mut self,
+        session: &Arc<Session>,
+        _: &mut Backoff,
+    ) -> Result<Infallible, Status> {
+        let request =
+            CsiDrivers { agent: Some(session.agent.clone()), entries: self.entries.to_vec() };
+        let mut stream = session.client.clone().serve_csi(request).await?.into_inner();
+        while let Some(next) = stream.message().await? {
+            self.orders.send_replace(next.volumes);
+        }
+        Err(Status::unavailable("the leader ended the stream"))
+    }
+
+    async fn close(&mut self, _: Option<Status>) {
+        self.orders.send_replace(Vec::new());
     }
 }
 
