@@ -19,6 +19,8 @@ mod cluster;
 mod documents;
 mod failure;
 mod json_text;
+mod objects;
+mod registry_auth;
 
 pub use client::addresses::Cluster;
 pub use client::api::Api;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::amounts::Amounts;
 use super::services::Services;
@@ -228,4 +228,8 @@ impl fmt::Display for State {
             Self::Unreachable => "unreachable",
         })
     }
+}
+
+pub(crate) fn naming(agent: &Agent) -> Value {
+    json!({"agent_id": {"value": agent.id}})
 }

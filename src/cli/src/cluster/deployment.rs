@@ -467,3 +467,7 @@ pub(crate) fn updated<'a>(all: impl IntoIterator<Item = &'a Value>) -> Option<St
         .fold((0, 0), |sum, it| (sum.0 + count(it, "updated"), sum.1 + count(it, "instances")));
     (instances > 0).then(|| format!("{updated} of {instances} updated"))
 }
+
+pub(crate) fn affected(deployment: &Value) -> impl Iterator<Item = &str> {
+    items(&deployment["affectedApps"]).chain(items(&deployment["affectedPods"])).map(text)
+}

@@ -8,11 +8,11 @@ use meros_objects::kinds::user_group::UserGroup;
 use serde_json::json;
 
 use super::identity_provider;
-use super::objects::Objects;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::client::session::encoded;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};
 use crate::output::terminal::escape;

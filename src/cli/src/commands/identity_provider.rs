@@ -10,10 +10,10 @@ use meros_runtime::text_file;
 use serde_json::json;
 
 use super::login;
-use super::objects::Objects;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::failure::Failure;
+use crate::objects::Objects;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

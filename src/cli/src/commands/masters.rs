@@ -9,10 +9,10 @@ use meros_objects::kinds::pause::Pause;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use super::objects::Objects;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::facts;
 use crate::output::format::Format;
 use crate::output::listing::Listing;

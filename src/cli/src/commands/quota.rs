@@ -11,10 +11,10 @@ use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::objects::Objects;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::listing::Listing;
 use crate::output::numbers::number;
 use crate::output::table::Table;

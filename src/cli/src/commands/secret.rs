@@ -14,9 +14,9 @@ use meros_objects::{Kind, Spec};
 use meros_secrets::{Reference, VALUE_BYTES_MAX};
 use serde_json::{Value, json};
 
-use super::objects::{Objects, Place};
 use crate::client::addresses::Cluster;
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};
 

@@ -6,10 +6,10 @@ use meros_objects::{DEFAULT_NAMESPACE, Grant, Spec};
 use meros_proto::spans;
 use serde_json::json;
 
-use super::objects::Objects;
 use crate::client::addresses::Cluster;
 use crate::client::credential::Credential;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::listing::{Listing, Quiet};
 
 /// Subcommands of `meros token`.

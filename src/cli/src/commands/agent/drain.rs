@@ -9,10 +9,11 @@ use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::which::Which;
 use crate::client::api::Api;
 use crate::client::outage::outlast;
-use crate::cluster::agents::{Agent, Agents, State};
+use crate::cluster::agents::{Agent, Agents, State, naming};
+use crate::cluster::reservations;
+use crate::cluster::which::Which;
 use crate::commands::volume::{self, Evacuation};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
@@ -112,7 +113,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     if flags.gone && !is_gone_at_once {
         let detached = volume::until_released(&flags.which.cluster.master, &agent.id, attached);
         with_progress("detaching its volumes", detached).await?;
-        master.operator_call("mark_agent_gone", super::naming(&agent)).await?;
+        master.operator_call("mark_agent_gone", naming(&agent)).await?;
         outln!("agent {} is gone", agent.id);
     } else if flags.move_volumes {
         warn_of_volumes(&master, &agent, "").await;
@@ -187,7 +188,7 @@ async fn confirm_data_loss(
 ) -> Result<(), Failure> {
     volume::confirm_leaving(master, &agent.id, confirmation).await?;
     let details = super::details(master, agent).await?;
-    let volumes = Vec::from_iter(super::volumes::all(&details).map(super::volumes::name));
+    let volumes = Vec::from_iter(reservations::all(&details).map(reservations::name));
     if volumes.is_empty() {
         return Ok(());
     }

@@ -1,12 +1,5 @@
 //! `meros agent VERB`: what operators do with agents, through the master.
 
-mod drain;
-mod list;
-mod reserve;
-pub(crate) mod show;
-pub(crate) mod volumes;
-pub(crate) mod which;
-
 use std::collections::BTreeMap;
 
 use meros_api::agents::SetLabels;
@@ -14,12 +7,19 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use crate::client::api::Api;
-use crate::cluster::agents::{Agent, Agents, State};
+use crate::cluster::agents::{Agent, Agents, State, naming};
+use crate::cluster::reservations;
+use crate::cluster::which::{self, Which};
 use crate::commands::task::list::View;
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::terminal::escape;
-use which::Which;
+
+mod drain;
+mod list;
+mod reserve;
+pub(crate) mod show;
+pub(crate) mod volumes;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {
@@ -150,7 +150,7 @@ async fn remove(which: Which) -> Result<(), Failure> {
         which.confirmation.ask_or_warn(&format!("agent {title} is active; {lost}"))?;
     }
     let details = details(&master, &agent).await?;
-    let volumes = Vec::from_iter(volumes::all(&details).map(volumes::name)).join(", ");
+    let volumes = Vec::from_iter(reservations::all(&details).map(reservations::name)).join(", ");
     if agent.has_tasks() {
         let concern = format!("this ends all tasks of agent {title} at once, which is {state}");
         which.confirmation.require(&concern).map_err(|failure| {
@@ -195,10 +195,6 @@ async fn prune(which: Which, keep: &[String]) -> Result<(), Failure> {
         .await?;
     outln!("agent {} has deleted its unused images", agent.id);
     Ok(())
-}
-
-pub(super) fn naming(agent: &Agent) -> Value {
-    json!({"agent_id": {"value": agent.id}})
 }
 
 /// The agent's object in `/slaves`, with each of its resources. Null if it isn't registered.

@@ -3,7 +3,7 @@
 use meros_proto::resources::{Reservation, ReservationFormat, Resources, Role};
 use serde_json::{Value, json};
 
-use super::which::Which;
+use crate::cluster::which::Which;
 use crate::failure::Failure;
 
 /// Arguments of both verbs.

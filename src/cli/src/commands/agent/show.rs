@@ -5,9 +5,10 @@ use meros_proto::time::Timestamp;
 use serde_json::json;
 
 use super::drain::Waits;
-use super::{list, volumes};
+use super::list;
 use crate::client::api::{Api, releases};
 use crate::cluster::agents::{Agent, State};
+use crate::cluster::reservations;
 use crate::commands::network::Hosts;
 use crate::commands::task::list::View;
 use crate::failure::Failure;
@@ -54,10 +55,10 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
         let [cpus, mem, disk] = [held.cpus, held.mem, held.disk].map(number);
         ("reserved", format!("for {role}: {cpus} cpus, {mem} MiB memory, {disk} MiB disk"))
     }));
-    facts::print(volumes::all(&details).map(|it| {
+    facts::print(reservations::all(&details).map(|it| {
         let (size, path) =
-            (number(volumes::size(it)), text(&it["disk"]["volume"]["container_path"]));
-        ("volume", format!("{}: {size} MiB at {path}", volumes::name(it)))
+            (number(reservations::size(it)), text(&it["disk"]["volume"]["container_path"]));
+        ("volume", format!("{}: {size} MiB at {path}", reservations::name(it)))
     }));
     let named = crate::commands::volume::on_agent(&master, &agent.id).await;
     facts::print(named.into_iter().map(|it| ("volume", it)));

@@ -1,10 +1,11 @@
 //! Persistent volumes that an operator creates on an agent's reserved disk, for any framework of the role.
 
-use meros_draft::json::{items, text};
+use meros_draft::json::items;
 use meros_draft::units;
 use serde_json::{Value, json};
 
-use super::which::Which;
+use crate::cluster::reservations::{all, as_request, name, reserved, size, without_volume};
+use crate::cluster::which::Which;
 use crate::failure::Failure;
 use crate::output::numbers::number;
 use crate::output::terminal::escape;
@@ -113,43 +114,4 @@ fn resizing(volume: Value, wanted: f64) -> Option<(&'static str, Value)> {
     let mut addition = without_volume(&volume);
     addition["scalar"] = difference;
     Some(("grow_volume", json!({"volume": volume, "addition": addition})))
-}
-
-/// What a resource is once its volume is destroyed.
-pub(crate) fn without_volume(resource: &Value) -> Value {
-    let mut plain = resource.clone();
-    match resource["disk"].get("source") {
-        Some(source) => plain["disk"] = json!({"source": source}),
-        None => drop(plain.as_object_mut().and_then(|it| it.remove("disk"))),
-    }
-    plain
-}
-
-/// Endpoints show a reservation in its old form too, which a request must not have beside the new one.
-pub(crate) fn as_request(resource: &Value) -> Value {
-    let mut resource = resource.clone();
-    if let Some(fields) = resource.as_object_mut().filter(|it| it.contains_key("reservations")) {
-        fields.retain(|key, _| key != "role" && key != "reservation");
-    }
-    resource
-}
-
-/// The volumes in an agent's object of `/slaves`.
-pub(super) fn all(agent: &Value) -> impl Iterator<Item = &Value> {
-    reserved(agent).filter(|it| !name(it).is_empty())
-}
-
-/// All of its reserved resources.
-pub(crate) fn reserved(agent: &Value) -> impl Iterator<Item = &Value> {
-    let by_role = agent["reserved_resources_full"].as_object();
-    by_role.into_iter().flat_map(|roles| roles.values()).flat_map(items)
-}
-
-pub(crate) fn name(volume: &Value) -> &str {
-    text(&volume["disk"]["persistence"]["id"])
-}
-
-/// In MiB.
-pub(crate) fn size(volume: &Value) -> f64 {
-    volume["scalar"]["value"].as_f64().unwrap_or_default()
 }

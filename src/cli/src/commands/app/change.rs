@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::published::{PublishedPorts, REPORT_DELAY};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::app_ids::absolute_id;
 use crate::cluster::apps::AppState;
 use crate::cluster::deployment::{Follower, Progress};
 use crate::commands::priorities;
@@ -56,7 +57,7 @@ pub(crate) struct ChangeRequest<'a> {
 impl ChangeRequest<'_> {
     /// A request to the path of one app.
     pub(crate) fn for_app(method: Method, id: &str, body: Option<Value>) -> Self {
-        let apps = vec![super::definitions::absolute_id("/", id)];
+        let apps = vec![absolute_id("/", id)];
         Self { method, path: super::path(id), body, apps, name_field: &|_| None }
     }
 }

@@ -4,6 +4,7 @@ use meros_draft::json::{items, text};
 use serde_json::Value;
 
 use crate::client::api::Api;
+use crate::cluster::app_ids::path_in;
 use crate::failure::Failure;
 
 /// Parts of Marathon's messages.
@@ -63,7 +64,7 @@ impl Kind {
 /// The kind of the object that has exactly this id, unless it is a group.
 pub(crate) async fn owner(marathon: &Api, id: &str) -> Option<Kind> {
     for (kind, collection) in [(Kind::App, "apps"), (Kind::Pod, "pods")] {
-        let found = marathon.get::<Value>(&super::path_in(collection, id)).await;
+        let found = marathon.get::<Value>(&path_in(collection, id)).await;
         if found.is_ok_and(|it| it["app"]["id"] == id || it["id"] == id) {
             return Some(kind);
         }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
 
+use crate::cluster::app_ids::{absolute_id, path_in};
 use crate::documents::{self, Source};
 use crate::failure::Failure;
 
@@ -94,7 +95,7 @@ impl Definitions {
     /// What is sent together, and where to: each pod, and then all apps, which may depend on pods.
     pub fn requests(self) -> impl Iterator<Item = (String, Self)> {
         let (pods, apps): (Vec<_>, Vec<_>) = self.apps.into_iter().partition(Definition::is_pod);
-        let pods = pods.into_iter().map(|pod| (super::path_in("pods", &pod.id()), vec![pod]));
+        let pods = pods.into_iter().map(|pod| (path_in("pods", &pod.id()), vec![pod]));
         let all = pods.chain((!apps.is_empty()).then(|| ("/v2/apps".to_owned(), apps)));
         all.map(|(path, apps)| (path, Self { apps, groups: Vec::new() }))
     }
@@ -172,20 +173,6 @@ impl Definition {
     fn id(&self) -> String {
         absolute_id("/", self.app["id"].as_str().unwrap_or_default())
     }
-}
-
-/// Resolves a relative id, with `.` and `..` in it, against its group.
-pub(super) fn absolute_id(group: &str, id: &str) -> String {
-    let start = if id.starts_with('/') { "" } else { group };
-    let mut segments = Vec::new();
-    for segment in start.split('/').chain(id.split('/')) {
-        match segment {
-            "" | "." => {}
-            ".." => drop(segments.pop()),
-            other => segments.push(other),
-        }
-    }
-    format!("/{}", segments.join("/"))
 }
 
 /// Collects the apps of one file.

@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::change::{Change, ChangeRequest};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::cluster::deployment::{RUNNING, state};
+use crate::cluster::app_ids::path_in;
+use crate::cluster::deployment::{RUNNING, affected, state};
 use crate::cluster::names;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
@@ -113,7 +114,7 @@ async fn created(marathon: &Api, deployment: &Value) -> Result<Vec<Value>, Failu
         let id = action["pod"].as_str().unwrap_or(text(&action["app"]));
         definitions.push(match text(&action["action"]) {
             "StartApplication" => marathon.get::<Value>(&super::path(id)).await?["app"].take(),
-            "StartPod" => marathon.get(&super::path_in("pods", id)).await?,
+            "StartPod" => marathon.get(&path_in("pods", id)).await?,
             _ => continue,
         });
     }
@@ -157,10 +158,6 @@ pub(crate) fn show(deployment: &Value, format: Format) {
     }
     outln!();
     table.print("no steps");
-}
-
-pub(super) fn affected(deployment: &Value) -> impl Iterator<Item = &str> {
-    items(&deployment["affectedApps"]).chain(items(&deployment["affectedPods"])).map(text)
 }
 
 async fn list(quiet: Quiet, Listing { cluster, format, .. }: Listing) -> Result<(), Failure> {

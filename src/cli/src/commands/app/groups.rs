@@ -3,11 +3,11 @@
 use meros_sdk::http::Method;
 use serde_json::json;
 
-use super::definitions::absolute_id;
-use super::found::{Found, Scope};
 use super::{list, verbs};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::app_ids::absolute_id;
+use crate::cluster::found::{Found, Scope};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 

@@ -6,8 +6,8 @@ use std::io::IsTerminal as _;
 use meros_draft::json::{items, text};
 use serde_json::Value;
 
-use super::found::Scope;
 use crate::client::api::Api;
+use crate::cluster::found::Scope;
 use crate::cluster::statuses::{Kind, STATES, Status};
 use crate::failure::Failure;
 use crate::output::format::Format;

@@ -5,7 +5,6 @@ pub(crate) mod change;
 pub(crate) mod collision;
 mod definitions;
 pub(crate) mod deployments;
-pub(crate) mod found;
 pub(crate) mod groups;
 mod list;
 mod listening;
@@ -32,14 +31,14 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use meros_sdk::http::Method;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use crate::client::api::Api;
+use crate::cluster::app_ids::path_in;
+use crate::cluster::found::{Found, Scope};
 use crate::cluster::statuses::Kind;
 use crate::failure::Failure;
 use change::{Change, ChangeRequest};
-use found::{Found, Scope};
 
 pub use definitions::Definitions;
 pub(crate) use update::scaling;
@@ -160,9 +159,4 @@ async fn read_app(marathon: &Api, wanted: &str) -> Result<Value, Failure> {
 /// The path of an app: ids may be given with or without a leading slash.
 pub(crate) fn path(id: &str) -> String {
     path_in("apps", id)
-}
-
-fn path_in(collection: &str, id: &str) -> String {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
-    format!("/v2/{collection}/{}", utf8_percent_encode(id.trim_start_matches('/'), ESCAPED))
 }

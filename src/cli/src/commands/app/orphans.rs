@@ -8,9 +8,10 @@ use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use super::found::{Found, Scope};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::found::{Found, Scope};
+use crate::cluster::reservations;
 use crate::commands::agent::volumes;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
@@ -90,7 +91,7 @@ async fn list(listing: &Listing, quiet: Quiet) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["INSTANCE", "APP", "AGENT", "VOLUMES"]);
     for orphan in orphans {
-        let described = |it| format!("{} ({} MiB)", path_of(it), number(volumes::size(it)));
+        let described = |it| format!("{} ({} MiB)", path_of(it), number(reservations::size(it)));
         let described = Vec::from_iter(orphan.volumes().map(described)).join(", ");
         table.row(vec![orphan.instance, orphan.app, orphan.host, described]);
     }
@@ -132,7 +133,7 @@ async fn discard(orphan: &Orphan, master: &Api) -> Result<(), Failure> {
     if !all.is_empty() {
         master.operator_call("destroy_volumes", json!({"agent_id": agent, "volumes": all})).await?;
     }
-    let resources = Vec::from_iter(orphan.resources.iter().map(volumes::without_volume));
+    let resources = Vec::from_iter(orphan.resources.iter().map(reservations::without_volume));
     master
         .operator_call("unreserve_resources", json!({"agent_id": agent, "resources": resources}))
         .await?;
@@ -180,7 +181,7 @@ async fn all(cluster: &Cluster) -> Result<Vec<Orphan>, Failure> {
 fn reservations(agents: &Value, others: &BTreeSet<&str>) -> BTreeMap<String, Orphan> {
     let mut all = BTreeMap::new();
     for agent in items(&agents["slaves"]) {
-        for resource in volumes::reserved(agent) {
+        for resource in reservations::reserved(agent) {
             let Some(reservation) = items(&resource["reservations"]).last() else { continue };
             let label = |key: &str| {
                 items(&reservation["labels"]["labels"]).find(|it| it["key"] == key)?["value"]
@@ -197,7 +198,7 @@ fn reservations(agents: &Value, others: &BTreeSet<&str>) -> BTreeMap<String, Orp
                 role: text(&reservation["role"]).to_owned(),
                 ..Orphan::default()
             });
-            orphan.resources.push(volumes::as_request(resource));
+            orphan.resources.push(reservations::as_request(resource));
         }
     }
     all
@@ -205,7 +206,7 @@ fn reservations(agents: &Value, others: &BTreeSet<&str>) -> BTreeMap<String, Orp
 
 impl Orphan {
     fn volumes(&self) -> impl Iterator<Item = &Value> {
-        self.resources.iter().filter(|it| !volumes::name(it).is_empty())
+        self.resources.iter().filter(|it| !reservations::name(it).is_empty())
     }
 }
 

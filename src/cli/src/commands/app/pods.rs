@@ -1,7 +1,7 @@
 //! `meros pod`: the verbs of `meros app`, for pods only.
 
-use super::found::Scope;
 use super::{list, update, verbs};
+use crate::cluster::found::Scope;
 use crate::failure::Failure;
 
 #[derive(Debug, clap::Subcommand)]

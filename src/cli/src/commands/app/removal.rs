@@ -8,12 +8,11 @@ use meros_sdk::http::Method;
 use serde_json::Value;
 
 use super::change::{Change, ChangeRequest};
-use super::definitions::absolute_id;
-use super::deployments::affected;
-use super::found::{Found, Scope};
 use crate::client::api::Api;
+use crate::cluster::app_ids::absolute_id;
 use crate::cluster::apps::AppState;
-use crate::cluster::deployment::RUNNING;
+use crate::cluster::deployment::{RUNNING, affected};
+use crate::cluster::found::{Found, Scope, way_back};
 use crate::cluster::statuses::Kind;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
@@ -116,21 +115,6 @@ pub(super) async fn confirm_override(
     items(&running)
         .filter(|deployment| affected(deployment).any(|id| apps.iter().any(|app| app == id)))
         .try_for_each(|deployment| confirm_pending_removals(confirmation, deployment, apps))
-}
-
-/// How to get an app back that a running deployment has removed.
-pub(super) async fn explain_absence(marathon: &Api, id: &str, failure: Failure) -> Failure {
-    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
-    match items(&running).find(|deployment| affected(deployment).any(|it| it == id)) {
-        Some(deployment) => failure.hint(way_back(text(&deployment["id"]))),
-        None => failure,
-    }
-}
-
-fn way_back(deployment: &str) -> String {
-    format!(
-        "`meros deployment rollback {deployment}` brings back what it has removed, with the data"
-    )
 }
 
 /// The persistent volumes of an app or pod, as `data (500 MiB)`.

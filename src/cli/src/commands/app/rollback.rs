@@ -7,9 +7,10 @@ use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::change::{Change, ChangeRequest};
-use super::found::{Found, Scope};
-use super::{apply, path_in, versions};
+use super::{apply, versions};
 use crate::client::api::Api;
+use crate::cluster::app_ids::path_in;
+use crate::cluster::found::{Found, Scope};
 use crate::cluster::statuses::Kind;
 use crate::failure::Failure;
 use crate::output::format::Format;

@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 
 use super::Change;
 use super::change::ChangeRequest;
-use super::definitions::absolute_id;
 use super::settings::Settings;
 use super::settings::network::{self, Network, network};
 use super::settings::upgrade::{Order, strategy};
 use crate::client::api::Api;
-use crate::commands::joining;
-use crate::commands::objects::Objects;
+use crate::cluster::app_ids::absolute_id;
+use crate::cluster::joining;
 use crate::failure::Failure;
+use crate::objects::Objects;
 
 /// A new app.
 #[derive(Debug, clap::Args)]

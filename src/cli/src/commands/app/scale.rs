@@ -6,9 +6,9 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::change::{Change, ChangeRequest};
-use super::found::{Found, Scope, instances_in};
 use super::{update, versions};
 use crate::client::api::Api;
+use crate::cluster::found::{Found, Scope, instances_in};
 use crate::cluster::statuses::Kind;
 use crate::failure::Failure;
 

@@ -4,15 +4,15 @@ use meros_draft::json::{items, text};
 use meros_draft::ordered;
 use serde_json::Value;
 
-use super::found::Found;
 use super::{list, removal};
 use crate::client::api::Api;
 use crate::cluster::apps::AppState;
 use crate::cluster::deployment::updated;
+use crate::cluster::found::Found;
+use crate::cluster::members::{Addresses, Members};
 use crate::cluster::routes::Routes;
 use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::tasks::shown_id;
-use crate::commands::network::{Addresses, Members};
 use crate::failure::Failure;
 use crate::output::facts;
 use crate::output::format::Format;

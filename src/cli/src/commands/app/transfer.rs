@@ -6,10 +6,10 @@ use meros_draft::json::text;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::definitions::{Definitions, absolute_id};
-use super::path_in;
+use super::definitions::Definitions;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::app_ids::{absolute_id, path_in};
 use crate::failure::Failure;
 use crate::output::format::{Format, print_json};
 use crate::output::table::Table;

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use meros_sdk::http::{Method, StatusCode};
 
 use super::change::{Change, ChangeRequest};
-use super::found::{Found, Scope};
-use super::{path_in, removal, rollback, scale, show, versions, why};
+use super::{removal, rollback, scale, show, versions, why};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
+use crate::cluster::app_ids::path_in;
 use crate::cluster::apps::{AppState, giving_up};
+use crate::cluster::found::{Found, Scope};
 use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::target::Target;
 use crate::commands::task::Inside;

@@ -7,9 +7,9 @@ use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::change::{Change, ChangeRequest};
-use super::found::{Found, members_of};
 use super::{apply, removal};
 use crate::client::api::Api;
+use crate::cluster::found::{Found, members_of};
 use crate::cluster::statuses::Kind;
 use crate::failure::Failure;
 use crate::output::format::Format;

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use meros_draft::json::{items, text};
 use serde_json::{Value, json};
 
-use super::found::Found;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents, State, short_agent_id};
 use crate::cluster::apps::{AppState, completed, given_up, giving_up};
 use crate::cluster::demand::Demands;
 use crate::cluster::deployment::{RUNNING, decisions, state, updated};
+use crate::cluster::found::Found;
 use crate::cluster::pulls::Pulls;
 use crate::cluster::quotas::Quotas;
 use crate::cluster::routes::Routes;

@@ -6,7 +6,7 @@ use meros_draft::json::{items, text};
 use serde_json::Value;
 
 use crate::client::api::Api;
-use crate::commands::joining;
+use crate::cluster::joining;
 use crate::commands::network::Hosts;
 
 const LINES_MAX: usize = 5;

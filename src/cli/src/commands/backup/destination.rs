@@ -9,8 +9,8 @@ use meros_runtime::text_file;
 use serde_json::json;
 
 use crate::client::addresses::Cluster;
-use crate::commands::objects::Objects;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::listing::{Listing, Quiet};
 
 #[derive(Debug, clap::Subcommand)]

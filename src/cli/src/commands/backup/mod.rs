@@ -13,10 +13,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use self::settings::Settings;
-use super::objects::{Objects, Place};
 use crate::client::api::Api;
 use crate::client::session::encoded;
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};
 use crate::output::print::with_progress;

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use crate::client::api::Api;
 use crate::client::session::encoded;
 use crate::cluster::agents::{Agent, Agents, State};
-use crate::commands::objects::{Objects, namespace_of};
 use crate::failure::Failure;
+use crate::objects::{Objects, namespace_of};
 use crate::output::terminal::escape;
 
 const AGENTS_AT_ONCE: usize = 64;

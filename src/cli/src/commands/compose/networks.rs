@@ -8,9 +8,9 @@ use meros_sdk::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::values::PROJECT;
-use crate::commands::joining;
-use crate::commands::objects::{Objects, namespace_of};
+use crate::cluster::joining;
 use crate::failure::Failure;
+use crate::objects::{Objects, namespace_of};
 
 /// The networks that have to be created or changed.
 #[derive(Default)]

@@ -13,10 +13,9 @@ use serde_json::Value;
 
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::cluster::frameworks;
 use crate::cluster::tasks::{Tasks, job_of};
+use crate::cluster::{frameworks, joining, reservations};
 use crate::commands::job::run_path;
-use crate::commands::joining;
 use crate::failure::Failure;
 
 pub(super) struct Running {
@@ -131,7 +130,7 @@ impl Running {
                 && super::values::can_store(&cluster.master, &self.id).await;
         deployed.has_volumes = meros_draft::named_volumes::are_supported(&info);
         if deployed.has_volumes && project.has_volumes() {
-            let found = match super::volumes::all(&cluster.master, &self.id).await {
+            let found = match reservations::all(&cluster.master, &self.id).await {
                 // Other volumes need no access to the masters.
                 Err(_) if !project.has_external_volumes() => Vec::new(),
                 found => found?,

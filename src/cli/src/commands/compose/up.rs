@@ -22,9 +22,9 @@ use super::values::Stored;
 use crate::client::api::Api;
 use crate::client::streams::Events;
 use crate::cluster::apps::given_up;
+use crate::cluster::joining;
 use crate::commands::app::change::{Change, ChangeRequest};
 use crate::commands::app::{apply, collision, removal};
-use crate::commands::joining;
 use crate::failure::Failure;
 use crate::output::terminal::escape;
 

@@ -13,8 +13,8 @@ use meros_sdk::http::StatusCode;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::commands::objects::{Objects, namespace_of};
 use crate::failure::Failure;
+use crate::objects::{Objects, namespace_of};
 
 /// The label of an object that names its project's group.
 pub(super) const PROJECT: &str = "MEROS_COMPOSE_PROJECT";

@@ -9,8 +9,8 @@ use meros_sdk::http::StatusCode;
 
 use super::changes::ChangeFlags;
 use super::values;
-use crate::commands::objects::{Objects, namespace_of};
 use crate::failure::Failure;
+use crate::objects::{Objects, namespace_of};
 
 /// Masters without objects have none.
 pub(super) async fn all(master: &str, project: &str) -> Result<Vec<Object>, Failure> {

@@ -12,7 +12,7 @@ use crate::cluster::agents::{Agent, Agents};
 use crate::cluster::container_ids::{AGENTS_AT_ONCE, WITH_LAUNCHED};
 use crate::cluster::containers::container_of;
 use crate::cluster::tasks::{Task, Tasks};
-use crate::commands::agent::which;
+use crate::cluster::which;
 use crate::failure::Failure;
 use crate::output::listing::{Listing, Quiet};
 use crate::output::numbers::age;

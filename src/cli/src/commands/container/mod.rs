@@ -6,12 +6,12 @@ mod list;
 use meros_proto::ids::ContainerId;
 use serde_json::json;
 
-use super::agent::which;
 use super::exec;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::client::session::Session;
 use crate::cluster::agents::Agents;
+use crate::cluster::which;
 use crate::failure::Failure;
 
 #[derive(Debug, clap::Subcommand)]

@@ -8,10 +8,10 @@ use meros_draft::units;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use super::agent::which;
 use crate::client::addresses::{BatchAddress, Cluster};
 use crate::client::api::Api;
 use crate::cluster::agents::Agents;
+use crate::cluster::which;
 use crate::commands::logs::server_log;
 use crate::failure::Failure;
 use crate::output::format::print_json;

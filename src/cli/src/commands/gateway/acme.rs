@@ -9,8 +9,8 @@ use serde_json::json;
 
 use crate::client::addresses::Cluster;
 use crate::commands::identity_provider::read;
-use crate::commands::objects::{Objects, cell};
 use crate::failure::Failure;
+use crate::objects::{Objects, cell};
 use crate::output::facts;
 use crate::output::listing::Listing;
 

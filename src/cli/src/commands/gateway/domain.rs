@@ -9,8 +9,8 @@ use super::items::List;
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
 use crate::cluster::routes::Routes;
-use crate::commands::objects::Objects;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 

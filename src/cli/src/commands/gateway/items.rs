@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use crate::client::api::Api;
 use crate::cluster::routes::{Routes, title};
-use crate::commands::objects::Place;
 use crate::failure::Failure;
+use crate::objects::Place;
 use crate::output::facts;
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};

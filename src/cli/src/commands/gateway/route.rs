@@ -11,8 +11,8 @@ use super::domain;
 use super::items::{List, Remove, Show, print_route};
 use crate::client::api::Api;
 use crate::cluster::routes::{Routes, urls_of};
-use crate::commands::objects::{Place, namespace_of};
 use crate::failure::Failure;
+use crate::objects::{Place, namespace_of};
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 

@@ -19,9 +19,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{follow, job_path, run_path, title};
 use crate::client::api::Api;
-use crate::commands::registry_auth::Login;
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
+use crate::registry_auth::Login;
 
 /// A job without a name or a schedule is deleted so long after its run.
 const KEPT: Duration = Duration::from_hours(24);
@@ -182,7 +182,7 @@ async fn create(
     settings.secret.extend(login.as_ref().map(Login::attachment).transpose()?);
     let names = settings.network.iter().map(String::as_str);
     let names = Vec::from_iter(names.filter(|it| meros_namespaces::may_name_cluster_network(it)));
-    crate::commands::joining::check(master_address, &job, &names).await?;
+    crate::cluster::joining::check(master_address, &job, &names).await?;
     let definition = definition(settings, command)?;
     if let Some(login) = login {
         login.store(master_address).await?;

@@ -13,8 +13,8 @@ use meros_secrets::Reference;
 use serde_json::Value;
 
 use super::contents::{items, text};
-use crate::commands::objects::Objects;
 use crate::failure::Failure;
+use crate::objects::Objects;
 
 /// The objects of `default` and of the namespace that adopts.
 pub(super) struct Surroundings<'a> {

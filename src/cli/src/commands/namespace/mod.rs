@@ -14,12 +14,12 @@ use meros_namespaces::{Amounts, Namespace};
 use meros_objects::{Object, Spec};
 use serde_json::{Value, json};
 
-use super::objects::Objects;
 use super::quota;
 use crate::client::addresses::{BatchAddress, Cluster};
 use crate::client::api::Api;
 use crate::cluster::quotas::Quotas;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::confirmation::Confirmation;
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};

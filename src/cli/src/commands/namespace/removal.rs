@@ -12,8 +12,8 @@ use super::contents::{Addresses, Contents, counted, items, text};
 use super::{change, namespaces};
 use crate::client::api::Api;
 use crate::client::session::encoded;
-use crate::commands::objects::Objects;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::confirmation::Confirmation;
 
 /// How long its tasks may take to end.

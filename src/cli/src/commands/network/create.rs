@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::{Hosts, OFF};
 use crate::client::api::Api;
-use crate::commands::objects::Place;
 use crate::failure::Failure;
+use crate::objects::Place;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

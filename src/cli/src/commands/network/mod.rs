@@ -3,7 +3,6 @@
 mod create;
 mod hosts;
 mod list;
-mod members;
 mod parties;
 mod pools;
 mod rules;
@@ -13,13 +12,12 @@ use clap::Subcommand;
 use meros_objects::Spec;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 
-pub(crate) use hosts::Hosts;
-pub(crate) use members::{Addresses, Members};
-
-use super::objects::{Objects, Place};
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};
+
+pub(crate) use hosts::Hosts;
 
 /// What a cluster without a pool lacks.
 const OFF: &str =

@@ -13,8 +13,8 @@ use meros_proto::spelling::suggestion;
 use super::split;
 use crate::client::api::Api;
 use crate::client::credential::Credential;
-use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 
 /// What a party can select now.
 struct Known<'a> {

@@ -8,8 +8,8 @@ use serde_json::json;
 use super::{Hosts, OFF};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::commands::objects::Objects;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::listing::{Listing, Quiet};
 
 #[derive(Debug, Subcommand)]

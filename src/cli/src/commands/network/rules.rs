@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::{Selection, parties};
 use crate::client::api::Api;
-use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 use crate::output::table::Table;
 
 #[derive(Debug, Subcommand)]

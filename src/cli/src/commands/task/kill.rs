@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::client::addresses::{BatchAddress, Cluster};
 use crate::client::api::Api;
+use crate::cluster::found::{Found, Scope};
 use crate::cluster::statuses::Kind;
 use crate::cluster::tasks::{app_of, is_named, job_of, shown_id};
-use crate::commands::app::found::{Found, Scope};
 use crate::failure::Failure;
 use crate::output::confirmation::Confirmation;
 use crate::output::terminal::escape;

@@ -17,8 +17,8 @@ use crate::client::api::Api;
 use crate::client::session::{PIECE_BYTES, Session, Transfer};
 use crate::cluster::agents::{Agent, Agents, State};
 use crate::commands::cp::{decompress, next, send_archive};
-use crate::commands::objects::Place;
 use crate::failure::Failure;
+use crate::objects::Place;
 use crate::output::print::with_progress;
 use crate::output::raw;
 

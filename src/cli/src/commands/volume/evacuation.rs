@@ -12,11 +12,10 @@ use super::groups::{self, Group};
 use super::moves::{self, Begun};
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::cluster::agents::{Agent, Agents, State};
+use crate::cluster::agents::{Agent, Agents, State, naming};
 use crate::cluster::tasks::{Tasks, app_of};
-use crate::commands::agent::naming;
-use crate::commands::objects::Objects;
 use crate::failure::Failure;
+use crate::objects::Objects;
 use crate::output::print::with_progress;
 
 /// Moves that wait for the drain.

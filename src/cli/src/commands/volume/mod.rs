@@ -21,10 +21,10 @@ use meros_objects::{DEFAULT_NAMESPACE, Object, Spec};
 use meros_sdk::http::StatusCode;
 use serde_json::json;
 
-use super::objects::{Objects, Place};
 use crate::client::api::Api;
 use crate::cluster::quotas::Quotas;
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 use crate::output::confirmation::Confirmation;
 use crate::output::format::Format;
 use crate::output::listing::{Listing, Quiet};

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::archives::choose;
 use super::groups::{self, Group};
 use crate::cluster::agents::{Agent, State};
-use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 use crate::output::print::with_progress;
 use crate::output::terminal::escape;
 

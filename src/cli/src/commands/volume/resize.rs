@@ -9,8 +9,8 @@ use meros_objects::kinds::volume::{Status, Volume};
 use serde_json::json;
 
 use super::settings::set_in_spec;
-use crate::commands::objects::Place;
 use crate::failure::Failure;
+use crate::objects::Place;
 use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]

@@ -6,8 +6,8 @@ use meros_objects::{Object, Spec};
 use meros_sdk::http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 
 const MODES: [Mode; 3] = [Mode::Auto, Mode::Shared, Mode::SingleWriter];
 

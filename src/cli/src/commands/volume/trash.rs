@@ -11,8 +11,8 @@ use serde_json::json;
 
 use crate::client::api::Api;
 use crate::client::session::encoded;
-use crate::commands::objects::{Objects, Place};
 use crate::failure::Failure;
+use crate::objects::{Objects, Place};
 use crate::output::confirmation::Confirmation;
 use crate::output::terminal::escape;
 

@@ -8,17 +8,17 @@ use meros_draft::json::items;
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
-use super::app::found::{Found, Scope};
 use super::{agent, app, job, masters, status, task};
 use crate::client::addresses::BatchAddress;
 use crate::client::api::Api;
 use crate::cluster::agents::{Agent, Agents};
 use crate::cluster::container_ids::Located;
 use crate::cluster::deployment::RUNNING;
-use crate::cluster::frameworks;
+use crate::cluster::found::{Found, Scope};
 use crate::cluster::statuses::Kind;
 use crate::cluster::target::{Target, job_of_service};
 use crate::cluster::tasks::{Tasks, job_of};
+use crate::cluster::{frameworks, which};
 use crate::failure::Failure;
 use crate::output::listing::Listing;
 use crate::output::terminal::escape;
@@ -171,7 +171,7 @@ impl Flags {
         let agents = Agents::all(master).await.unwrap_or_default();
         let has_ip = |it: &Agent| it.address().rsplit_once(':').is_some_and(|(ip, _)| ip == name);
         if agents.iter().any(|it| it.names().contains(&name) || has_ip(it)) {
-            agent::show::run(&agent::which::find(agents, name)?, &self.listing).await?;
+            agent::show::run(&which::find(agents, name)?, &self.listing).await?;
             return Ok(true);
         }
         if masters::show(master, name, format).await {

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
-use crate::commands::objects::{Objects, cell};
 use crate::commands::{namespace, quota};
+use crate::objects::{Objects, cell};
 use crate::output::facts;
 use crate::output::format::Format;
 use crate::output::numbers::age_of;

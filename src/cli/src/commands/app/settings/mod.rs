@@ -25,9 +25,9 @@ use meros_proto::labels::TEMPLATES;
 
 use super::placement::PlacementFlags;
 use crate::client::api::Api;
-use crate::commands::registry_auth::{self, Login};
 use crate::failure::Failure;
 use crate::output::terminal::escape;
+use crate::registry_auth::{self, Login};
 
 /// What an app is to be like.
 #[derive(Debug, clap::Args)]

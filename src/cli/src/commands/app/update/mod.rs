@@ -12,15 +12,15 @@ use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::change::ChangeRequest;
-use super::found::{Found, Scope};
 use super::settings::container::{Command, command, host_parts, name_in};
 use super::settings::network::{self, Network, network};
 use super::settings::{PREFERENCE, Settings, preference, resources, warn};
 use super::{Change, read_app, rollback};
 use crate::client::api::Api;
+use crate::cluster::found::{Found, Scope};
 use crate::cluster::statuses::Kind;
-use crate::commands::registry_auth::{self, Login};
 use crate::failure::Failure;
+use crate::registry_auth::{self, Login};
 
 /// What changes.
 #[derive(Debug, clap::Args)]
@@ -204,7 +204,7 @@ pub(super) async fn run(scope: Scope, mut flags: Flags) -> Result<(), Failure> {
         return Ok(());
     }
     let joined = network::needed(&flags.network_add);
-    crate::commands::joining::check(&flags.change.cluster.master, &found.id, &joined).await?;
+    crate::cluster::joining::check(&flags.change.cluster.master, &found.id, &joined).await?;
     for login in edits.iter().filter_map(|it| it.login.as_ref()) {
         login.store(&flags.change.cluster.master).await?;
     }

@@ -4,10 +4,10 @@ use meros_draft::json::{items, text};
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
-use super::definitions::absolute_id;
-use super::{path_in, removal};
 use crate::client::api::Api;
+use crate::cluster::app_ids::{absolute_id, path_in};
 use crate::cluster::apps::{AppState, pod_as_app};
+use crate::cluster::deployment::{RUNNING, affected};
 use crate::cluster::names;
 use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::target::dns_name;
@@ -134,7 +134,7 @@ impl Found {
         Ok(definition.filter(|it| it["id"] == id).map(|it| Self::of(kind, it)))
     }
 
-    pub(super) fn of(kind: Kind, definition: Value) -> Self {
+    pub(crate) fn of(kind: Kind, definition: Value) -> Self {
         let id = text(&definition["id"]).to_owned();
         Self { kind, id, definition, is_short: false, is_named_by_task: false }
     }
@@ -171,12 +171,12 @@ impl Scope {
 }
 
 /// Of the definition of an app or pod.
-pub(super) fn instances_in(definition: &Value) -> u64 {
+pub(crate) fn instances_in(definition: &Value) -> u64 {
     definition["instances"].as_u64().or(definition["scaling"]["instances"].as_u64()).unwrap_or(0)
 }
 
 /// The apps and pods in an answer of `/v2/groups`, by their ids.
-pub(super) fn members_of(group: &Value) -> Vec<Found> {
+pub(crate) fn members_of(group: &Value) -> Vec<Found> {
     let apps = items(&group["apps"]).map(|app| Found::of(Kind::App, app.clone()));
     let pods = items(&group["pods"])
         .map(|pod| Found::of(Kind::Pod, pod.get("spec").unwrap_or(pod).clone()));
@@ -222,6 +222,21 @@ async fn by_beginning(
     }
     match names::find(scope.words(), id, all, |it| vec![&it.id]) {
         Ok(found) => Ok(found),
-        Err(failure) => Err(removal::explain_absence(marathon, id, failure).await),
+        Err(failure) => Err(explain_absence(marathon, id, failure).await),
     }
+}
+
+/// How to get an app back that a running deployment has removed.
+pub(crate) async fn explain_absence(marathon: &Api, id: &str, failure: Failure) -> Failure {
+    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
+    match items(&running).find(|deployment| affected(deployment).any(|it| it == id)) {
+        Some(deployment) => failure.hint(way_back(text(&deployment["id"]))),
+        None => failure,
+    }
+}
+
+pub(crate) fn way_back(deployment: &str) -> String {
+    format!(
+        "`meros deployment rollback {deployment}` brings back what it has removed, with the data"
+    )
 }

@@ -16,22 +16,22 @@ pub(crate) struct Which {
     #[arg(value_name = "AGENT")]
     agent: String,
     #[command(flatten)]
-    pub(super) confirmation: Confirmation,
+    pub(crate) confirmation: Confirmation,
     #[command(flatten)]
-    pub(super) cluster: Cluster,
+    pub(crate) cluster: Cluster,
 }
 
 impl Which {
-    pub(super) fn master(&self) -> Api {
+    pub(crate) fn master(&self) -> Api {
         Api::master(&self.cluster.master)
     }
 
-    pub(super) async fn find(&self, master: &Api) -> Result<Agent, Failure> {
+    pub(crate) async fn find(&self, master: &Api) -> Result<Agent, Failure> {
         Ok(self.find_with_others(master).await?.0)
     }
 
     /// Also returns the other agents that are registered.
-    pub(super) async fn find_with_others(
+    pub(crate) async fn find_with_others(
         &self,
         master: &Api,
     ) -> Result<(Agent, Vec<Agent>), Failure> {

@@ -10,8 +10,8 @@ use meros_objects::kinds::secret::Secret;
 use meros_proto::image_name::{ImageName, same_registry};
 use serde_json::{Value, json};
 
-use super::objects::{Objects, namespace_of};
 use crate::failure::Failure;
+use crate::objects::{Objects, namespace_of};
 
 pub(crate) const OPTION: &str = "--with-registry-auth";
 /// What `docker login` calls Docker Hub.

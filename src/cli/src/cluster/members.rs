@@ -8,7 +8,7 @@ use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 
 use crate::client::api::Api;
 use crate::cluster::tasks::short_name;
-use crate::commands::objects::{Objects, namespace_of};
+use crate::objects::{Objects, namespace_of};
 
 #[derive(Debug, Default)]
 pub(crate) struct Members(Networks);

@@ -24,15 +24,15 @@ pub(crate) struct Place {
     #[arg(long, short = 'n', value_name = "NAME")]
     namespace: Option<String>,
     #[command(flatten)]
-    pub(super) cluster: Cluster,
+    pub(crate) cluster: Cluster,
 }
 
 impl Place {
-    pub(super) fn namespace(&self) -> &str {
+    pub(crate) fn namespace(&self) -> &str {
         self.namespace.as_deref().or(Credential::namespace()).unwrap_or(DEFAULT_NAMESPACE)
     }
 
-    pub(super) fn objects(&self, kind: Kind) -> Objects {
+    pub(crate) fn objects(&self, kind: Kind) -> Objects {
         Objects::new(&self.cluster.master, kind, Some(self.namespace().to_owned()))
     }
 }
@@ -207,7 +207,7 @@ pub(crate) async fn namespace_of(master: &str, id: &str) -> Result<String, Failu
     }
 }
 
-pub(super) fn cell(value: &Value) -> String {
+pub(crate) fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),

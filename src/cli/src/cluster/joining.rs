@@ -6,11 +6,11 @@ use meros_objects::kinds::network::Network;
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_sdk::http::StatusCode;
 
-use super::objects::{Objects, namespace_of};
 use crate::client::api::Api;
 use crate::client::credential::Credential;
 use crate::client::session::encoded;
 use crate::failure::Failure;
+use crate::objects::{Objects, namespace_of};
 
 const SUMMARY: &str = "/networks?summary=true";
 const SUBJECT: &str = "the cluster's networks";
