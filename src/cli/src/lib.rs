@@ -1,35 +1,27 @@
 //! The commands of users and operators. They talk HTTP to the roles, and link none of them.
 //!
-//! `verb` names the `commands`, and [`grammar`] has their other spellings. They share the `client`, what they read of the `cluster`, and the
-//! `output`. Nothing that is shared depends on a command.
+//! `verb` names the `commands`, and [`grammar`] has their other spellings. Those for apps, tasks and stored objects are
+//! in the crates in this folder, so that a change of one command compiles little.
 
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 #![warn(clippy::print_stdout, clippy::print_stderr, reason = "they panic on a closed pipe")]
 
 #[macro_use]
-mod output;
+extern crate meros_cli_shared;
 
 mod commands;
 pub mod grammar;
 mod verb;
 
-mod arguments;
-mod client;
-mod cluster;
-mod documents;
-mod failure;
-mod json_text;
-mod objects;
-mod registry_auth;
-
-pub use client::addresses::Cluster;
-pub use client::api::Api;
-pub use client::credential::act_as_key_holder;
-pub use cluster::deployment::{Follower, Progress};
-pub use commands::app::Definitions;
-pub use commands::join_token;
-pub use commands::{completion, context, login};
-pub use failure::{EXIT_FAILED, Failure, carry_out, fail};
-pub use output::print::{print, print_error};
-pub use output::table::Table;
+pub use commands::{completion, join_token};
+pub use meros_cli_apps::app::Definitions;
+pub use meros_cli_objects::{context, login};
+pub use meros_cli_shared::client::addresses::Cluster;
+pub use meros_cli_shared::client::api::Api;
+pub use meros_cli_shared::client::credential::act_as_key_holder;
+pub use meros_cli_shared::cluster::deployment::{Follower, Progress};
+pub use meros_cli_shared::failure::{EXIT_FAILED, Failure, carry_out, fail};
+pub use meros_cli_shared::output::print::{print, print_error};
+pub use meros_cli_shared::output::table::Table;
+pub use meros_cli_shared::{errln, outln};
 pub use verb::run;

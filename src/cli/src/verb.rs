@@ -3,18 +3,19 @@
 use std::process::ExitCode;
 
 use clap::{ArgMatches, FromArgMatches, Subcommand};
+use meros_cli_apps::{app, marathon};
+use meros_cli_objects::gateway::{self, acme, certificate, domain, route};
+use meros_cli_objects::{auth, backup, namespace, network, quota, secret, services, token, volume};
+use meros_cli_shared::arguments::{api_in, argument};
+use meros_cli_shared::failure::{Failure, carry_out};
+use meros_cli_shared::output::watch;
+use meros_cli_tasks::{container, cp, exec, job, logs, port_forward, priorities, task, top};
 
-use crate::arguments::{api_in, argument};
-use crate::commands::container;
-use crate::commands::gateway::{self, acme, certificate, domain, route};
 use crate::commands::join_token;
 use crate::commands::{
-    agent, app, auth, backup, compose, cp, debug, events, exec, frameworks, job, logs, maintenance,
-    marathon, masters, namespace, network, plugin, port_forward, priorities, quota, roles, secret,
-    services, status, task, token, top, upgrade, version, volume, weights, why,
+    agent, compose, debug, events, frameworks, maintenance, masters, plugin, roles, status,
+    upgrade, version, weights, why,
 };
-use crate::failure::{Failure, carry_out};
-use crate::output::watch;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {

@@ -5,13 +5,13 @@ use std::time::Duration;
 use clap::{ArgMatches, Command};
 use clap_complete::env::Shells;
 use clap_complete::{ArgValueCandidates, CompleteEnv, CompletionCandidate};
+use meros_cli_objects::context;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::raw;
 use meros_draft::json::{items, text};
 use serde_json::Value;
 
-use super::context;
-use crate::failure::Failure;
 use crate::grammar;
-use crate::output::raw;
 
 const VARIABLE: &str = "MEROS_COMPLETE";
 const TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -99,7 +99,7 @@ fn fetch(root: fn() -> Command, lists: &[Names]) -> Option<Vec<String>> {
     let mut names = Vec::new();
     for (role, path, list, key) in lists {
         let read = async {
-            let answer = crate::arguments::api_in(&line, role)?
+            let answer = meros_cli_shared::arguments::api_in(&line, role)?
                 .stream(meros_sdk::http::Method::GET, path, &[], String::new())
                 .await
                 .ok()?;

@@ -4,22 +4,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::streams::{Events, Records};
+use meros_cli_shared::cluster::tasks;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::terminal::escape;
+use meros_cli_shared::output::{print, raw};
 use meros_draft::json::{items, text};
 use meros_proto::v1::master;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::clock::Clock;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
-
-use crate::client::addresses::{BatchAddress, Cluster};
-use crate::client::api::Api;
-use crate::client::streams::{Events, Records};
-use crate::cluster::tasks;
-use crate::failure::Failure;
-use crate::output::format::Format;
-use crate::output::print;
-use crate::output::raw;
-use crate::output::terminal::escape;
 
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use meros_api::masters::{JoinTokens, TokenOrder};
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
 use meros_proto::spans;
 use serde_json::json;
-
-use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::failure::Failure;
 
 /// Arguments of `meros join-token`.
 #[derive(Debug, clap::Args)]

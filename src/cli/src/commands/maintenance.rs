@@ -6,20 +6,19 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Subcommand;
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::{Agent, Agents};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::confirmation::Confirmation;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::numbers::elapsed;
+use meros_cli_shared::output::table::Table;
 use meros_proto::spans;
 use meros_proto::time::Timestamp;
 use meros_sdk::http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::cluster::agents::{Agent, Agents};
-use crate::failure::Failure;
-use crate::output::confirmation::Confirmation;
-use crate::output::listing::Listing;
-use crate::output::numbers::elapsed;
-use crate::output::table::Table;
 
 /// Subcommands of `meros maintenance`.
 #[derive(Debug, Subcommand)]

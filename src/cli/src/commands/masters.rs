@@ -4,19 +4,18 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RenewedAuthority, TokenOrder};
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::Objects;
+use meros_cli_shared::output::facts;
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::table::Table;
 use meros_objects::Spec;
 use meros_objects::kinds::pause::Pause;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
-
-use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::failure::Failure;
-use crate::objects::Objects;
-use crate::output::facts;
-use crate::output::format::Format;
-use crate::output::listing::Listing;
-use crate::output::table::Table;
 
 /// Subcommands of `meros master` for a running cluster.
 #[derive(Debug, Subcommand)]
@@ -61,7 +60,7 @@ pub(crate) struct Which {
     #[arg(value_name = "MASTER")]
     which: String,
     #[command(flatten)]
-    confirmation: crate::output::confirmation::Confirmation,
+    confirmation: meros_cli_shared::output::confirmation::Confirmation,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -84,7 +83,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     let Which { which, confirmation, cluster } = which;
     let master = Api::master(&cluster.master);
     let all = master.get::<Masters>("/masters").await?.masters;
-    let found = crate::cluster::names::find_to_change(
+    let found = meros_cli_shared::cluster::names::find_to_change(
         ("master", "master list"),
         &which,
         all,
@@ -192,7 +191,7 @@ async fn list(listing: Listing) -> Result<(), Failure> {
     let all = master.get::<Masters>("/masters").await?.masters;
     let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
     let asked = all.iter().map(|one| Api::master(&format!("{scheme}{}", one.address)));
-    let releases = crate::client::api::releases(asked.collect()).await;
+    let releases = meros_cli_shared::client::api::releases(asked.collect()).await;
     for (Master { id, address, role, active, lag }, release) in all.into_iter().zip(releases) {
         let state = if active { "up" } else { "silent" };
         table.row(vec![address, role, state.to_owned(), lag.to_string(), id, release]);

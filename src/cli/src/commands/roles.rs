@@ -1,14 +1,13 @@
 //! `meros role`: the roles, and what is allocated to each.
 
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::amounts::Amounts;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::numbers::number;
+use meros_cli_shared::output::table::Table;
 use serde::Deserialize;
 use serde_json::Value;
-
-use crate::client::api::Api;
-use crate::cluster::amounts::Amounts;
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::numbers::number;
-use crate::output::table::Table;
 
 /// The master's answer to `/roles`.
 #[derive(Debug, Default, Deserialize)]

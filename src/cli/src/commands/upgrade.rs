@@ -2,18 +2,17 @@
 
 use clap::ArgGroup;
 use meros_api::masters::{FinalizeOrder, Pending, Upgrade};
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::facts;
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::table::Table;
 use meros_objects::Spec;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_sdk::http::{Method, StatusCode};
 use meros_web::attention::{self, Problem};
 use serde_json::{Value, json};
-
-use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::failure::Failure;
-use crate::output::facts;
-use crate::output::format::Format;
-use crate::output::table::Table;
 
 #[derive(Debug, clap::Args)]
 #[command(group(ArgGroup::new("step").required(true).args(["status", "finalize"])))]

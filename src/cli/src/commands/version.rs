@@ -1,13 +1,12 @@
 //! `meros version`: the releases of this program and of the servers.
 
+use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
+use meros_cli_shared::client::api::{Api, releases};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::facts;
+use meros_cli_shared::output::format::Format;
 use meros_proto::versions::MEROS_VERSION;
 use serde_json::{Value, json};
-
-use crate::client::addresses::{BatchAddress, Cluster};
-use crate::client::api::{Api, releases};
-use crate::failure::Failure;
-use crate::output::facts;
-use crate::output::format::Format;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

@@ -1,16 +1,15 @@
 //! `meros weight`: the weights of roles in fair sharing.
 
 use clap::Subcommand;
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::numbers::number;
+use meros_cli_shared::output::table::Table;
 use meros_sdk::http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
-
-use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::numbers::number;
-use crate::output::table::Table;
 
 /// Subcommands of `meros weight`.
 #[derive(Debug, Subcommand)]

@@ -11,8 +11,8 @@ mod tests;
 use std::ffi::OsString;
 
 use clap::{ArgMatches, Command, Subcommand};
+use meros_cli_shared::failure::Failure;
 
-use crate::failure::Failure;
 use crate::verb::Verb;
 
 /// The nouns with their other names. Without a verb they list.

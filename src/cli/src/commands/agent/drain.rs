@@ -4,22 +4,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_api::agents::{CancelDrain, Drains, StartDrain};
+use meros_cli_objects::volume::{self, Evacuation};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::outage::outlast;
+use meros_cli_shared::cluster::agents::{Agent, Agents, State, naming};
+use meros_cli_shared::cluster::reservations;
+use meros_cli_shared::cluster::which::Which;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::confirmation::Confirmation;
+use meros_cli_shared::output::numbers::number;
+use meros_cli_shared::output::print::with_progress;
+use meros_cli_shared::output::terminal::escape;
 use meros_draft::units;
 use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
-
-use crate::client::api::Api;
-use crate::client::outage::outlast;
-use crate::cluster::agents::{Agent, Agents, State, naming};
-use crate::cluster::reservations;
-use crate::cluster::which::Which;
-use crate::commands::volume::{self, Evacuation};
-use crate::failure::Failure;
-use crate::output::confirmation::Confirmation;
-use crate::output::numbers::number;
-use crate::output::print::with_progress;
-use crate::output::terminal::escape;
 
 /// How often the progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

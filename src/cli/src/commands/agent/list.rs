@@ -1,15 +1,14 @@
 //! `meros agent list`: the agents that the master knows.
 
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::{Agent, Agents};
+use meros_cli_shared::cluster::amounts::Amounts;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::{Listing, Quiet};
+use meros_cli_shared::output::numbers::{age, number};
+use meros_cli_shared::output::table::Table;
 use meros_proto::time::Timestamp;
 use serde_json::Value;
-
-use crate::client::api::Api;
-use crate::cluster::agents::{Agent, Agents};
-use crate::cluster::amounts::Amounts;
-use crate::failure::Failure;
-use crate::output::listing::{Listing, Quiet};
-use crate::output::numbers::{age, number};
-use crate::output::table::Table;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -40,7 +39,7 @@ pub(super) async fn run(Flags { quiet, listing, wide }: Flags) -> Result<(), Fai
     let agents = Agents::all(&master).await?;
     let is_registered = |agent: &Agent| !agent.address().is_empty();
     let asked = agents.iter().filter(|it| wide && is_registered(it)).map(Agent::api);
-    let mut releases = crate::client::api::releases(asked.collect()).await.into_iter();
+    let mut releases = meros_cli_shared::client::api::releases(asked.collect()).await.into_iter();
     for agent in agents {
         let mut row = Vec::from([&*agent.id, &agent.hostname, agent.address()].map(str::to_owned));
         row.push(agent.state().to_string());

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use meros_api::agents::SetLabels;
+use meros_cli_objects::volume;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::{Agent, Agents, State, naming};
+use meros_cli_shared::cluster::reservations;
+use meros_cli_shared::cluster::which::{self, Which};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::terminal::escape;
+use meros_cli_tasks::task::list::View;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
-
-use crate::client::api::Api;
-use crate::cluster::agents::{Agent, Agents, State, naming};
-use crate::cluster::reservations;
-use crate::cluster::which::{self, Which};
-use crate::commands::task::list::View;
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::terminal::escape;
 
 mod drain;
 mod list;
@@ -168,7 +168,7 @@ async fn remove(which: Which) -> Result<(), Failure> {
         let concern = format!("this gives up any persistent volumes of {title}, which is {state}");
         which.confirmation.ask_or_warn(&concern)?;
     }
-    super::volume::confirm_leaving(&master, &agent.id, which.confirmation).await?;
+    volume::confirm_leaving(&master, &agent.id, which.confirmation).await?;
     master.operator_call("mark_agent_gone", naming(&agent)).await?;
     outln!("agent {} is gone", agent.id);
     Ok(())

@@ -1,10 +1,9 @@
 //! `meros agent reserve` and `meros agent unreserve`: dynamic reservations of an agent's resources.
 
+use meros_cli_shared::cluster::which::Which;
+use meros_cli_shared::failure::Failure;
 use meros_proto::resources::{Reservation, ReservationFormat, Resources, Role};
 use serde_json::{Value, json};
-
-use crate::cluster::which::Which;
-use crate::failure::Failure;
 
 /// Arguments of both verbs.
 #[derive(Debug, clap::Args)]

@@ -1,20 +1,20 @@
 //! `meros agent show` and `meros agent tasks`.
 
+use meros_cli_objects::network::Hosts;
+use meros_cli_shared::client::api::{Api, releases};
+use meros_cli_shared::cluster::agents::{Agent, State};
+use meros_cli_shared::cluster::reservations;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::facts;
+use meros_cli_shared::output::listing::{Listing, Quiet};
+use meros_cli_shared::output::numbers::{age, number};
+use meros_cli_tasks::task::list::View;
 use meros_draft::json::text;
 use meros_proto::time::Timestamp;
 use serde_json::json;
 
 use super::drain::Waits;
 use super::list;
-use crate::client::api::{Api, releases};
-use crate::cluster::agents::{Agent, State};
-use crate::cluster::reservations;
-use crate::commands::network::Hosts;
-use crate::commands::task::list::View;
-use crate::failure::Failure;
-use crate::output::facts;
-use crate::output::listing::{Listing, Quiet};
-use crate::output::numbers::{age, number};
 
 pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
@@ -60,7 +60,7 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
             (number(reservations::size(it)), text(&it["disk"]["volume"]["container_path"]));
         ("volume", format!("{}: {size} MiB at {path}", reservations::name(it)))
     }));
-    let named = crate::commands::volume::on_agent(&master, &agent.id).await;
+    let named = meros_cli_objects::volume::on_agent(&master, &agent.id).await;
     facts::print(named.into_iter().map(|it| ("volume", it)));
     if state == State::Draining {
         // Mesos and earlier releases don't say.

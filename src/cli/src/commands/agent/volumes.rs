@@ -1,14 +1,13 @@
 //! Persistent volumes that an operator creates on an agent's reserved disk, for any framework of the role.
 
+use meros_cli_shared::cluster::reservations::{all, as_request, name, size, without_volume};
+use meros_cli_shared::cluster::which::Which;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::numbers::number;
+use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::items;
 use meros_draft::units;
 use serde_json::{Value, json};
-
-use crate::cluster::reservations::{all, as_request, name, reserved, size, without_volume};
-use crate::cluster::which::Which;
-use crate::failure::Failure;
-use crate::output::numbers::number;
-use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Subcommand)]
 #[expect(clippy::enum_variant_names, reason = "they are the names of the verbs")]

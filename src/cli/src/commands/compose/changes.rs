@@ -4,6 +4,11 @@
 //! that.
 
 use meros_api::previews;
+use meros_cli_apps::app::change::{Change, ChangeRequest};
+use meros_cli_apps::app::{self, apply, removal};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::apps::completed;
+use meros_cli_shared::failure::Failure;
 use meros_draft::json::{items, text};
 use meros_draft::{has_persistent_volume, named_volumes};
 use meros_objects::Key;
@@ -14,11 +19,6 @@ use serde_json::{Value, json};
 use super::jobs::{Runner, Wait};
 use super::running::{Running, service_of};
 use super::values;
-use crate::client::api::Api;
-use crate::cluster::apps::completed;
-use crate::commands::app::change::{Change, ChangeRequest};
-use crate::commands::app::{self, apply, removal};
-use crate::failure::Failure;
 
 /// Longer lines of a difference are cut: they hold whole configs.
 const LINE_BYTES_MAX: usize = 300;

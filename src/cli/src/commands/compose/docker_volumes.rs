@@ -6,19 +6,18 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use meros_api::hosts::DockerVolume;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::session::encoded;
+use meros_cli_shared::cluster::agents::{Agent, Agents, State};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::{Objects, namespace_of};
+use meros_cli_shared::output::terminal::escape;
 use meros_compose::Stack;
 use meros_draft::json::{items, text};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
-
-use crate::client::api::Api;
-use crate::client::session::encoded;
-use crate::cluster::agents::{Agent, Agents, State};
-use crate::failure::Failure;
-use crate::objects::{Objects, namespace_of};
-use crate::output::terminal::escape;
 
 const AGENTS_AT_ONCE: usize = 64;
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);

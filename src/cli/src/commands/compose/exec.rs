@@ -2,13 +2,13 @@
 
 use std::io::IsTerminal;
 
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
+use meros_cli_tasks::exec::{self, Streams};
 use meros_draft::json::text;
 
 use super::running::{Running, service_of};
-use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::commands::exec::{self, Streams};
-use crate::failure::Failure;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "compose-exec")]

@@ -3,6 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_api::jobs::{JobStatus, Run};
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::{Api, TASK_RIGHTS};
+use meros_cli_shared::cluster::apps::{completed, given_up};
+use meros_cli_shared::cluster::services::Services;
+use meros_cli_shared::cluster::statuses::Status;
+use meros_cli_shared::cluster::target::Target;
+use meros_cli_shared::cluster::tasks::short_name;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::numbers::age_of;
+use meros_cli_shared::output::table::Table;
+use meros_cli_shared::output::terminal::escape;
+use meros_cli_tasks::job::run_path;
+use meros_cli_tasks::logs;
 use meros_draft::json::{items, text};
 use meros_draft::ports::{ingress_ports, local_ports};
 use meros_services::labels::PRIVATE;
@@ -10,20 +24,6 @@ use serde_json::Value;
 
 use super::projects::job_state;
 use super::running::{Running, service_of};
-use crate::client::addresses::Cluster;
-use crate::client::api::{Api, TASK_RIGHTS};
-use crate::cluster::apps::{completed, given_up};
-use crate::cluster::services::Services;
-use crate::cluster::statuses::Status;
-use crate::cluster::target::Target;
-use crate::cluster::tasks::short_name;
-use crate::commands::job::run_path;
-use crate::commands::logs;
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::numbers::age_of;
-use crate::output::table::Table;
-use crate::output::terminal::escape;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct LogFlags {

@@ -7,6 +7,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_api::jobs::{Attempt, JobStatus, Run};
+use meros_cli_apps::app::change::Change;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::outage::outlast;
+use meros_cli_shared::client::streams::Events;
+use meros_cli_shared::cluster::tasks::Task;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::terminal::escape;
+use meros_cli_tasks::job::{job_path, run_path};
+use meros_cli_tasks::logs;
 use meros_draft::json::text;
 use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
@@ -14,15 +23,6 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::running::service_of;
-use crate::client::api::Api;
-use crate::client::outage::outlast;
-use crate::client::streams::Events;
-use crate::cluster::tasks::Task;
-use crate::commands::app::change::Change;
-use crate::commands::job::{job_path, run_path};
-use crate::commands::logs;
-use crate::failure::Failure;
-use crate::output::terminal::escape;
 
 /// How often a run is read without an event, for the reasons why it waits.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -21,20 +21,20 @@ mod volumes;
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use meros_cli_apps::app::change::Change;
+use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::credential::Credential;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::listing::{Listing, Quiet};
+use meros_cli_shared::output::terminal::escape;
 use meros_compose::{
     Deployed, OwnVolumes, Project, ProjectFlags, Report, Selection, Sources, Stack, group_id,
     names_files,
 };
 
 use self::running::Running;
-use crate::client::addresses::{BatchAddress, Cluster};
-use crate::client::api::Api;
-use crate::client::credential::Credential;
-use crate::commands::app::change::Change;
-use crate::failure::Failure;
-use crate::output::format::Format;
-use crate::output::listing::{Listing, Quiet};
-use crate::output::terminal::escape;
 
 /// Arguments of `meros compose`.
 #[derive(Debug, clap::Args)]

@@ -1,5 +1,8 @@
 //! The cluster networks of a project: created by `up`. `down` removes them with its other objects.
 
+use meros_cli_shared::cluster::joining;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::{Objects, namespace_of};
 use meros_compose::Stack;
 use meros_draft::networks::DEFAULT;
 use meros_objects::kinds::network::Network;
@@ -8,9 +11,6 @@ use meros_sdk::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::values::PROJECT;
-use crate::cluster::joining;
-use crate::failure::Failure;
-use crate::objects::{Objects, namespace_of};
 
 /// The networks that have to be created or changed.
 #[derive(Default)]

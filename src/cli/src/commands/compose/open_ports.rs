@@ -1,11 +1,10 @@
 //! Keeps an unchanged file from restarting services of a release whose private ports were open.
 
 use meros_api::previews::Preview;
+use meros_cli_shared::client::api::Api;
 use meros_draft::json::{items, text};
 use meros_services::labels::{PRIVATE, PUBLISH_LOCAL};
 use serde_json::Value;
-
-use crate::client::api::Api;
 
 /// Leaves the labels of private ports out of those `definitions` in which they are the only change that would
 /// replace the tasks of an app in `group`.

@@ -1,12 +1,11 @@
 //! Keeps `up` from starting a service on a volume that a service which has left the files still writes to. That is
 //! usually the same service under its old name. If its volume was renamed too, the user is warned.
 
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::{items, text};
 use meros_draft::named_volumes;
 use serde_json::Value;
-
-use crate::failure::Failure;
-use crate::output::terminal::escape;
 
 /// `orphans` have left the files and stay. `running` are the project's apps and jobs, and `wanted` its definitions.
 pub(super) fn check_volumes<'a>(

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::statuses::{Kind, Status};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::table::Table;
 use meros_draft::json::text;
 use meros_proto::labels::COMPOSE_SERVICE;
 use serde_json::{Value, json};
 
 use super::running::Jobs;
-use crate::client::api::Api;
-use crate::cluster::statuses::{Kind, Status};
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::table::Table;
 
 pub(super) async fn list(
     batch: &Api,

@@ -4,19 +4,18 @@
 //! without jobs.
 
 use meros_api::jobs::{JobStatus, Run};
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::tasks::{Tasks, job_of};
+use meros_cli_shared::cluster::{frameworks, joining};
+use meros_cli_shared::failure::Failure;
+use meros_cli_tasks::job::run_path;
 use meros_compose::{Deployed, Fabric, Project, is_step_of, job_prefix};
 use meros_draft::json::{items, text};
 use meros_proto::labels::COMPOSE_SERVICE;
 use meros_proto::spelling::suggestion;
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
-
-use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::cluster::tasks::{Tasks, job_of};
-use crate::cluster::{frameworks, joining, reservations};
-use crate::commands::job::run_path;
-use crate::failure::Failure;
 
 pub(super) struct Running {
     pub(super) id: String,
@@ -130,7 +129,7 @@ impl Running {
                 && super::values::can_store(&cluster.master, &self.id).await;
         deployed.has_volumes = meros_draft::named_volumes::are_supported(&info);
         if deployed.has_volumes && project.has_volumes() {
-            let found = match reservations::all(&cluster.master, &self.id).await {
+            let found = match super::volumes::all(&cluster.master, &self.id).await {
                 // Other volumes need no access to the masters.
                 Err(_) if !project.has_external_volumes() => Vec::new(),
                 found => found?,

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::{Objects, namespace_of};
 use meros_compose::Stack;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::secret::{Config, Secret, Versions};
@@ -12,9 +14,6 @@ use meros_objects::{Kind, Object, Spec};
 use meros_sdk::http::StatusCode;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-
-use crate::failure::Failure;
-use crate::objects::{Objects, namespace_of};
 
 /// The label of an object that names its project's group.
 pub(super) const PROJECT: &str = "MEROS_COMPOSE_PROJECT";

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::{Objects, namespace_of};
 use meros_compose::OwnVolumes;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Object, Spec};
@@ -9,8 +11,6 @@ use meros_sdk::http::StatusCode;
 
 use super::changes::ChangeFlags;
 use super::values;
-use crate::failure::Failure;
-use crate::objects::{Objects, namespace_of};
 
 /// Masters without objects have none.
 pub(super) async fn all(master: &str, project: &str) -> Result<Vec<Object>, Failure> {

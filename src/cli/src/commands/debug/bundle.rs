@@ -10,14 +10,13 @@ use std::time::Duration;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::future::join_all;
+use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::{Agents, State};
+use meros_cli_shared::failure::Failure;
 use meros_proto::versions::MEROS_VERSION;
 use meros_runtime::clock::Clock;
 use serde_json::{Value, json};
-
-use crate::client::addresses::{BatchAddress, Cluster};
-use crate::client::api::Api;
-use crate::cluster::agents::{Agents, State};
-use crate::failure::Failure;
 
 const MASTER: &[&str] =
     &["/state", "/masters", "/roles", "/maintenance/status", "/metrics/snapshot"];
@@ -102,8 +101,9 @@ pub(super) async fn run(
     }
     let (names, apis): (Vec<_>, Vec<_>) =
         roles.into_iter().map(|(name, api, _)| (name, api)).unzip();
-    let releases =
-        Value::from_iter(names.into_iter().zip(crate::client::api::releases(apis).await));
+    let releases = Value::from_iter(
+        names.into_iter().zip(meros_cli_shared::client::api::releases(apis).await),
+    );
     let missing = Vec::from_iter(missing.into_iter().map(|(name, _)| name));
     files.push((
         "summary.json".into(),

@@ -4,18 +4,17 @@ mod bundle;
 
 use std::time::Duration;
 
+use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::Agents;
+use meros_cli_shared::cluster::which;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::format::print_json;
+use meros_cli_shared::output::terminal::escape_lines;
+use meros_cli_tasks::logs::server_log;
 use meros_draft::units;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
-
-use crate::client::addresses::{BatchAddress, Cluster};
-use crate::client::api::Api;
-use crate::cluster::agents::Agents;
-use crate::cluster::which;
-use crate::commands::logs::server_log;
-use crate::failure::Failure;
-use crate::output::format::print_json;
-use crate::output::terminal::escape_lines;
 
 const LEVELS: [&str; 3] = ["info", "debug", "trace"];
 

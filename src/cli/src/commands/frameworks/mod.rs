@@ -5,20 +5,19 @@ mod parts;
 use std::time::Duration;
 
 use clap::Subcommand;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::Agents;
+use meros_cli_shared::cluster::frameworks::{Framework, Frameworks, find};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::confirmation::Confirmation;
+use meros_cli_shared::output::facts;
+use meros_cli_shared::output::listing::{Listing, Quiet};
+use meros_cli_shared::output::numbers::{elapsed, number};
+use meros_cli_shared::output::table::Table;
+use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::items;
 use serde::Deserialize;
 use serde_json::Value;
-
-use crate::client::api::Api;
-use crate::cluster::agents::Agents;
-use crate::cluster::frameworks::{Framework, Frameworks, find};
-use crate::failure::Failure;
-use crate::output::confirmation::Confirmation;
-use crate::output::facts;
-use crate::output::listing::{Listing, Quiet};
-use crate::output::numbers::{elapsed, number};
-use crate::output::table::Table;
-use crate::output::terminal::escape;
 
 /// Subcommands of `meros framework`.
 #[derive(Debug, Subcommand)]
@@ -60,7 +59,7 @@ pub(crate) enum Order {
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
-        cluster: crate::client::addresses::Cluster,
+        cluster: meros_cli_shared::client::addresses::Cluster,
     },
 }
 

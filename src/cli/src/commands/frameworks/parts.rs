@@ -1,16 +1,15 @@
 //! `meros framework executors` and `operations`: what frameworks have on agents beside tasks.
 
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::Agents;
+use meros_cli_shared::cluster::frameworks::{Frameworks, id_of};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::{Listing, Quiet};
+use meros_cli_shared::output::numbers::number;
+use meros_cli_shared::output::table::Table;
 use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
-
-use crate::client::api::Api;
-use crate::cluster::agents::Agents;
-use crate::cluster::frameworks::{Frameworks, id_of};
-use crate::failure::Failure;
-use crate::output::listing::{Listing, Quiet};
-use crate::output::numbers::number;
-use crate::output::table::Table;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

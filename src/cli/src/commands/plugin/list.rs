@@ -3,17 +3,16 @@
 use futures_util::{StreamExt, stream};
 use meros_api::masters::Masters;
 use meros_api::plugins::{Health, MarathonPlugins, Plugins};
+use meros_cli_shared::client::addresses::BatchAddress;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::Agents;
+use meros_cli_shared::cluster::container_ids::AGENTS_AT_ONCE;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::table::Table;
 use meros_sdk::http::StatusCode;
 use serde::Serialize;
 use serde_json::json;
-
-use crate::client::addresses::BatchAddress;
-use crate::client::api::Api;
-use crate::cluster::agents::Agents;
-use crate::cluster::container_ids::AGENTS_AT_ONCE;
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::table::Table;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

@@ -3,7 +3,7 @@
 mod list;
 mod test;
 
-use crate::failure::Failure;
+use meros_cli_shared::failure::Failure;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Order {

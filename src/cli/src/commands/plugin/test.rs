@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
+use meros_cli_shared::failure::Failure;
 use meros_plugin_host::contract::{Contract, Outcome};
 use meros_plugin_host::supervision::Program;
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::failure::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

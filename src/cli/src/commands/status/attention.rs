@@ -5,24 +5,26 @@ use std::time::Duration;
 
 use meros_api::masters::{Master, Masters};
 use meros_api::plugins::{Health, MarathonPlugins};
+use meros_cli_objects::network::Hosts;
+use meros_cli_objects::{backup, volume};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::Agent;
+use meros_cli_shared::cluster::frameworks;
+use meros_cli_shared::cluster::quotas::Quotas;
+use meros_cli_shared::cluster::routes::Routes;
+use meros_cli_shared::cluster::statuses::Status;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::numbers::ago;
+use meros_cli_shared::output::table::Table;
+use meros_cli_shared::output::terminal::escape;
+use meros_cli_tasks::job;
 use meros_draft::json::{items, text};
 use meros_sdk::http::StatusCode;
 use meros_web::attention::{self, Problem};
 use serde_json::{Value, json};
 
-use crate::client::api::Api;
-use crate::cluster::agents::Agent;
-use crate::cluster::frameworks;
-use crate::cluster::quotas::Quotas;
-use crate::cluster::routes::Routes;
-use crate::cluster::statuses::Status;
-use crate::commands::network::Hosts;
-use crate::commands::{backup, job, upgrade, volume};
-use crate::failure::Failure;
-use crate::output::format::Format;
-use crate::output::numbers::ago;
-use crate::output::table::Table;
-use crate::output::terminal::escape;
+use crate::commands::upgrade;
 
 /// Of each kind, unless the table is wide.
 const SHOWN_MAX: usize = 10;

@@ -5,17 +5,16 @@ pub(super) mod attention;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meros_cli_shared::client::addresses::BatchAddress;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::{Agent, Agents, State};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::numbers::{elapsed, number};
+use meros_cli_shared::output::table::{colours, painted};
 use meros_sdk::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-
-use crate::client::addresses::BatchAddress;
-use crate::client::api::Api;
-use crate::cluster::agents::{Agent, Agents, State};
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::numbers::{elapsed, number};
-use crate::output::table::{colours, painted};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {

@@ -1,17 +1,16 @@
 //! Explains a container that is no task's own.
 
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::container_ids::{Located, tasks_in};
+use meros_cli_shared::cluster::tasks::{Task, shown_id};
+use meros_cli_shared::output::facts;
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::numbers::age;
+use meros_cli_tasks::logs;
+use meros_cli_tasks::task::show::{QUOTED_LINES, print_quote};
 use meros_draft::json::text;
 use meros_proto::time::Timestamp;
 use serde_json::json;
-
-use crate::client::api::Api;
-use crate::cluster::container_ids::{Located, tasks_in};
-use crate::cluster::tasks::{Task, shown_id};
-use crate::commands::logs;
-use crate::commands::task::show::{QUOTED_LINES, print_quote};
-use crate::output::facts;
-use crate::output::format::Format;
-use crate::output::numbers::age;
 
 pub(super) async fn run(master: &Api, found: &Located, tasks: &[Task], format: Format) {
     let Located { agent, id, entry, root } = found;

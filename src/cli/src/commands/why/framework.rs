@@ -1,16 +1,15 @@
 //! `meros framework why`: what a framework is offered, why agents aren't, and what is held for it.
 
 use meros_api::offers::{Explanation, Role};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::demand::Demands;
+use meros_cli_shared::cluster::frameworks::id_of;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::numbers::number;
+use meros_cli_shared::output::table::Table;
+use meros_cli_shared::output::terminal::escape;
 use serde_json::json;
-
-use crate::client::api::Api;
-use crate::cluster::demand::Demands;
-use crate::cluster::frameworks::id_of;
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::numbers::number;
-use crate::output::table::Table;
-use crate::output::terminal::escape;
 
 /// Prints the reasons, role by role, or those of `only`.
 pub(crate) async fn run(name: &str, only: Option<&str>, listing: &Listing) -> Result<(), Failure> {

@@ -4,24 +4,27 @@ mod container;
 pub(crate) mod framework;
 mod objects;
 
+use meros_cli_apps::app;
+use meros_cli_objects::gateway;
+use meros_cli_shared::client::addresses::BatchAddress;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::{Agent, Agents};
+use meros_cli_shared::cluster::container_ids::Located;
+use meros_cli_shared::cluster::deployment::RUNNING;
+use meros_cli_shared::cluster::found::{Found, Scope};
+use meros_cli_shared::cluster::statuses::Kind;
+use meros_cli_shared::cluster::target::{Target, job_of_service};
+use meros_cli_shared::cluster::tasks::{Tasks, job_of};
+use meros_cli_shared::cluster::{frameworks, which};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::Listing;
+use meros_cli_shared::output::terminal::escape;
+use meros_cli_tasks::{job, task};
 use meros_draft::json::items;
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
-use super::{agent, app, job, masters, status, task};
-use crate::client::addresses::BatchAddress;
-use crate::client::api::Api;
-use crate::cluster::agents::{Agent, Agents};
-use crate::cluster::container_ids::Located;
-use crate::cluster::deployment::RUNNING;
-use crate::cluster::found::{Found, Scope};
-use crate::cluster::statuses::Kind;
-use crate::cluster::target::{Target, job_of_service};
-use crate::cluster::tasks::{Tasks, job_of};
-use crate::cluster::{frameworks, which};
-use crate::failure::Failure;
-use crate::output::listing::Listing;
-use crate::output::terminal::escape;
+use super::{agent, masters, status};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -81,7 +84,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     if detail.is_none()
         && !is_its_group
         && (objects::run(&listing.cluster, name, listing.format).await
-            | super::gateway::explain(&master, name, listing.format).await)
+            | gateway::explain(&master, name, listing.format).await)
     {
         return Ok(());
     }

@@ -1,5 +1,12 @@
 //! Explains namespaces, secrets, configs, volumes, tokens, and networks with their rules and pools. It prints no value.
 
+use meros_cli_objects::{namespace, quota};
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::objects::{Objects, cell};
+use meros_cli_shared::output::facts;
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::numbers::age_of;
 use meros_draft::json::{items, text};
 use meros_namespaces::Namespace;
 use meros_objects::kinds::network::Network;
@@ -13,14 +20,6 @@ use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
 use meros_secrets::Reference;
 use serde_json::{Value, json};
-
-use crate::client::addresses::Cluster;
-use crate::client::api::Api;
-use crate::commands::{namespace, quota};
-use crate::objects::{Objects, cell};
-use crate::output::facts;
-use crate::output::format::Format;
-use crate::output::numbers::age_of;
 
 const KINDS: [Kind; 8] = [
     Namespace::KIND,
@@ -105,10 +104,10 @@ async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
             facts::print([("state", token_state(object).to_owned())]);
         } else if kind.name == Volume::KIND.name {
             let status = object.volume_status();
-            facts::print([("state", crate::commands::volume::state_of(&status))]);
+            facts::print([("state", meros_cli_objects::volume::state_of(&status))]);
             facts::print([(
                 "writers",
-                crate::commands::volume::settings::describe_writers(&status),
+                meros_cli_objects::volume::settings::describe_writers(&status),
             )]);
             facts::print([("reason", object.volume_trouble().unwrap_or_default())]);
             facts::print([("last move", status.move_failure.unwrap_or_default())]);

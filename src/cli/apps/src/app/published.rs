@@ -1,0 +1,517 @@
+//! Checks that the ports that a change publishes lead to its apps.
+//!
+//! Before the change, other apps' definitions and a connection to each port tell whether it is taken. After it,
+//! the agents' reports do. A port that no agent could open is a failure; one that only some couldn't, a warning.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use meros_api::services::{Balancer, Service};
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::deployment::Progress;
+use meros_cli_shared::cluster::services::{self, Services};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::confirmation::Confirmation;
+use meros_cli_shared::output::terminal::escape;
+use meros_draft::json::{items, text};
+use meros_proto::labels::GLOBAL;
+use meros_services::labels::{PUBLISH, PUBLISH_LOCAL, WEIGHT};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+/// An agent's report of a port reaches the leader within this time after a task has started.
+pub(super) const REPORT_DELAY: Duration = Duration::from_secs(1);
+/// Agents try a port again within this time.
+const RETRY_DELAY: Duration = Duration::from_secs(3);
+const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+/// A proxy accepts each connection, and closes it within this time if no task does.
+const CLOSE_LIMIT: Duration = Duration::from_millis(300);
+/// How long a task without a health check may need to listen.
+const LISTEN_LIMIT: Duration = Duration::from_secs(10);
+/// Of many ports or agents, the first ones are tried.
+const TRIED_MAX: usize = 8;
+/// The usual ports of SSH, mail, DNS, databases and queues.
+const NOT_HTTP: [u64; 15] =
+    [21, 22, 25, 53, 389, 1_433, 1_883, 2_181, 3_306, 4_222, 5_432, 5_672, 6_379, 9_092, 11_211];
+
+/// The ports of one change.
+pub(super) struct PublishedPorts {
+    wanted: Vec<Publication>,
+    master: Api,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Publication {
+    app: String,
+    port: Port,
+    /// Only on each agent's 127.0.0.1.
+    is_local: bool,
+    /// The port that the app listens on; 0 if it is given one.
+    target: u64,
+    /// It has a weight, which only a shared port needs.
+    is_meant_to_share: bool,
+    /// The stored app doesn't have it.
+    is_new: bool,
+    /// The stored app exists, and may itself listen on the port until it is replaced.
+    replaces: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Port {
+    number: u16,
+    protocol: &'static str,
+}
+
+impl PublishedPorts {
+    /// Those of the apps `ids` after a request with `body`. Names other apps that have them.
+    ///
+    /// # Errors
+    /// The user doesn't want to share a port, or it can't be shared.
+    pub(super) async fn of(
+        cluster: &Cluster,
+        ids: &[String],
+        body: &Value,
+        confirmation: Confirmation,
+    ) -> Result<Self, Failure> {
+        let (marathon, master) = (Api::marathon(&cluster.marathon), Api::master(&cluster.master));
+        let definitions = body.as_array().map_or(std::slice::from_ref(body), Vec::as_slice);
+        let mut wanted =
+            Vec::from_iter(ids.iter().zip(definitions).flat_map(|(id, it)| publications(id, it)));
+        if let [id] = ids
+            && !body.is_array()
+            && ["container", "containers", "portDefinitions"].iter().all(|key| body[key].is_null())
+        {
+            // Scaling, restarts and partial changes keep the ports.
+            let stored: Value = marathon.get(&super::path(id)).await.unwrap_or_default();
+            let kept = |it| Publication { is_new: false, replaces: true, ..it };
+            return Ok(Self {
+                wanted: publications(id, &stored["app"]).into_iter().map(kept).collect(),
+                master,
+            });
+        }
+        if wanted.is_empty() {
+            return Ok(Self { wanted, master });
+        }
+        let apps: Value = marathon.get("/v2/apps").await.unwrap_or_default();
+        let pods: Value = marathon.get("/v2/pods").await.unwrap_or_default();
+        let stored = Vec::from_iter(items(&apps["apps"]).chain(items(&pods)));
+        let concern = compare(&mut wanted, ids, &stored);
+        check_addresses(&wanted, ids, &stored)?;
+        if let Some(concern) = concern {
+            match concern.is_new {
+                true => confirmation.ask_or_warn(&concern.text)?,
+                false => errln!("warning: {}", escape(&concern.text)),
+            }
+        }
+        Ok(Self { wanted, master })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.wanted.is_empty()
+    }
+
+    /// # Errors
+    /// Another program answers at a new app's port on all agents.
+    pub(super) async fn check_free(&self, marathon: &Api) -> Result<(), Failure> {
+        let new = self.wanted.iter().filter(|it| !it.replaces && it.port.protocol == "tcp");
+        let new = Vec::from_iter(new.take(TRIED_MAX));
+        if new.is_empty() {
+            return Ok(());
+        }
+        let read = Services::read_complete(&self.master).await;
+        let Some(services) = read.ok().filter(Services::is_complete) else { return Ok(()) };
+        let balancers = Vec::from_iter(services.balancers().take(TRIED_MAX));
+        let is_taken = async |it: &Publication| {
+            let answers = balancers.iter().map(|balancer| is_taken_at(balancer, it));
+            !balancers.is_empty()
+                && it.service(&services).is_none()
+                && !join_all(answers).await.contains(&false)
+        };
+        let found = join_all(new.iter().map(|it| is_taken(it))).await;
+        let Some((taken, _)) = new.iter().zip(found).find(|(_, is_taken)| *is_taken) else {
+            return Ok(());
+        };
+        // `--master` may be the default address, and belong to another cluster.
+        let info: Value = marathon.get("/v2/info").await.unwrap_or_default();
+        let cluster = |id| str::rsplit_once(id, '-').map(|(cluster, _)| cluster);
+        // An agent may still have the port of an app that was just removed.
+        sleep(CLOSE_LIMIT).await;
+        if cluster(text(&info["frameworkId"])) != cluster(&balancers[0].agent_id)
+            || !is_taken(taken).await
+        {
+            return Ok(());
+        }
+        let hosts = BTreeSet::from_iter(
+            balancers.iter().filter_map(|it| Some(taken.address_at(it)?.ip().to_string())),
+        );
+        let is_marathons = balancers
+            .iter()
+            .filter_map(|it| taken.address_at(it))
+            .any(|it| it.to_string() == marathon.address());
+        let Publication { app, port, .. } = taken;
+        let what = format!(
+            "port {port} of {app} is taken: {} listens on it at {}",
+            match (is_marathons, self.master.is_authenticated()) {
+                (true, _) => "Marathon",
+                (false, true) => "another program, or an app whose tasks you may not view,",
+                (false, false) => "another program",
+            },
+            Vec::from_iter(hosts).join(", ")
+        );
+        Err(Failure::new(what)
+            .hint(format!("publish another port, as in {}, or stop that program", taken.example())))
+    }
+
+    /// Returns as soon as no agent could open a new app's port.
+    pub(super) async fn until_failure(&self) -> Failure {
+        let new = || self.wanted.iter().filter(|it| !it.replaces);
+        while new().next().is_some() {
+            sleep(REPORT_DELAY).await;
+            let Ok(services) = Services::read(&self.master).await else { continue };
+            if let Some(failure) = new().find_map(|it| it.failure(&services)) {
+                return failure;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Call it once the apps run. Returns a line for each new port that answers.
+    ///
+    /// # Errors
+    /// No agent could open one of the ports.
+    pub(super) async fn verify(&self, progress: Progress) -> Result<Vec<String>, Failure> {
+        if self.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut read = Services::read_complete(&self.master).await;
+        if read
+            .as_ref()
+            .is_ok_and(|all| self.wanted.iter().any(|it| it.replaces && it.problem(all).is_some()))
+        {
+            sleep(RETRY_DELAY).await;
+            read = Services::read(&self.master).await;
+        }
+        let services = match read {
+            Ok(services) => services,
+            Err(failure) => {
+                errln!(
+                    "warning: can't check that agents have opened the published ports: {failure}"
+                );
+                return Ok(Vec::new());
+            }
+        };
+        if let Some(failure) = self.wanted.iter().find_map(|it| it.failure(&services)) {
+            return Err(failure);
+        }
+        for problem in self.wanted.iter().filter_map(|it| it.problem(&services)).take(TRIED_MAX) {
+            errln!("warning: {}", escape(&problem));
+        }
+        let shown = self.wanted.iter().filter(|it| it.is_new && it.port.protocol == "tcp");
+        let lines =
+            join_all(shown.take(TRIED_MAX).map(|it| it.answering(&services, progress))).await;
+        Ok(lines.into_iter().flatten().collect())
+    }
+}
+
+/// Ports that lead to other apps, too.
+#[derive(Debug, PartialEq, Eq)]
+struct Concern {
+    text: String,
+    /// The change adds one of them.
+    is_new: bool,
+}
+
+/// Notes which of `wanted` are new, and looks for other owners. `ids` are all apps of the change.
+fn compare(wanted: &mut [Publication], ids: &[String], stored: &[&Value]) -> Option<Concern> {
+    let mut owners = BTreeMap::<Port, BTreeSet<String>>::new();
+    for definition in stored {
+        let id = text(&definition["id"]);
+        let ports = publications(id, definition);
+        for own in wanted.iter_mut().filter(|it| it.app == id) {
+            (own.replaces, own.is_new) = (true, ports.iter().all(|it| it.port != own.port));
+        }
+    }
+    for other in of_others(ids, stored) {
+        owners.entry(other.port).or_default().insert(other.app);
+    }
+    let (mut lines, mut is_new) = (Vec::new(), false);
+    for own in wanted.iter() {
+        let others = owners.entry(own.port).or_default();
+        others.remove(&own.app);
+        if !others.is_empty() && !own.is_meant_to_share {
+            let others = Vec::from_iter(others.iter().map(String::as_str)).join(", ");
+            lines.push(format!("port {} of {} is also published by {others}", own.port, own.app));
+            is_new |= own.is_new;
+        }
+        others.insert(own.app.clone());
+    }
+    lines.truncate(TRIED_MAX);
+    let text = format!(
+        "{}: each gets a share of its connections. Publish another port, or give the label {WEIGHT} to share it",
+        lines.join("; ")
+    );
+    (!lines.is_empty()).then_some(Concern { text, is_new })
+}
+
+/// A host can't listen on one port both at all its addresses and at 127.0.0.1.
+fn check_addresses(
+    wanted: &[Publication],
+    ids: &[String],
+    stored: &[&Value],
+) -> Result<(), Failure> {
+    let all = of_others(ids, stored).chain(wanted.iter().cloned());
+    let owners = BTreeMap::from_iter(all.map(|it| ((it.port, it.is_local), it.app)));
+    for own in wanted.iter().filter(|it| it.is_new) {
+        if let Some(other) = owners.get(&(own.port, !own.is_local)).filter(|it| **it != own.app) {
+            let (Publication { port, app, .. }, place) =
+                (own, if own.is_local { "all addresses" } else { "127.0.0.1" });
+            return Err(Failure::new(format!(
+                "port {port} of {app} is taken: {other} publishes it on {place}"
+            ))
+            .hint(format!("publish another port, as in {}", own.example())));
+        }
+    }
+    Ok(())
+}
+
+/// Those of the stored apps and pods that have instances and aren't among `ids`.
+fn of_others<'a>(
+    ids: &'a [String],
+    stored: &'a [&Value],
+) -> impl Iterator<Item = Publication> + 'a {
+    let is_suspended = |it: &Value| {
+        (it["instances"] == 0 || it["scaling"]["instances"] == 0) && it["labels"][GLOBAL] != "true"
+    };
+    let running = stored.iter().filter(move |it| !is_suspended(it));
+    running.flat_map(|it| publications(text(&it["id"]), it)).filter(|it| !ids.contains(&it.app))
+}
+
+/// Of an app or a pod.
+fn publications(id: &str, definition: &Value) -> Vec<Publication> {
+    let of_pod = items(&definition["containers"]).flat_map(|it| items(&it["endpoints"]));
+    let container = &definition["container"];
+    let mappings =
+        items(&container["portMappings"]).chain(items(&container["docker"]["portMappings"]));
+    let mut all = Vec::<Publication>::new();
+    for port in mappings.chain(items(&definition["portDefinitions"])).chain(of_pod) {
+        // A pod has a list.
+        let protocols = port["protocol"].to_string();
+        let has = |protocol: &&str| {
+            protocols.contains(protocol) || (*protocol == "tcp" && !protocols.contains("udp"))
+        };
+        for (label, is_local) in [(PUBLISH, false), (PUBLISH_LOCAL, true)] {
+            let numbers =
+                text(&port["labels"][label]).split(',').filter_map(|it| it.trim().parse().ok());
+            all.extend(numbers.flat_map(|number| {
+                ["tcp", "udp"].into_iter().filter(has).map(move |protocol| Publication {
+                    app: id.to_owned(),
+                    port: Port { number, protocol },
+                    is_local,
+                    target: port["containerPort"].as_u64().unwrap_or(0),
+                    is_meant_to_share: [port, definition]
+                        .iter()
+                        .any(|it| !it["labels"][WEIGHT].is_null()),
+                    is_new: true,
+                    replaces: false,
+                })
+            }));
+        }
+    }
+    all
+}
+
+impl Publication {
+    fn service<'a>(&self, services: &'a Services) -> Option<&'a Service> {
+        let host = if self.is_local { "127.0.0.1" } else { "*" };
+        services.all().find(|it| {
+            it.host == host && it.port == self.port.number && it.protocol == self.port.protocol
+        })
+    }
+
+    /// The same, once a task of the app runs.
+    fn own_service<'a>(&self, services: &'a Services) -> Option<&'a Service> {
+        self.service(services).filter(|service| services::leads_to(service, &self.app))
+    }
+
+    fn problem(&self, services: &Services) -> Option<String> {
+        services::problem(self.own_service(services)?)
+    }
+
+    fn failure(&self, services: &Services) -> Option<Failure> {
+        let service = self.own_service(services).filter(|it| services.is_open_nowhere(it))?;
+        let Self { app, target, .. } = self;
+        let hint = format!(
+            "publish another port, as in `meros app update {app} --publish-rm {target} --publish {}`; agents keep trying this one",
+            self.example()
+        );
+        Some(Failure::new(format!("{app} runs, but {}", services::problem(service)?)).hint(hint))
+    }
+
+    /// A value of `--publish` with a port that needs no root and that agents don't offer.
+    fn example(&self) -> String {
+        let other = if self.port.number == 8_000 { 8_001 } else { 8_000 };
+        let address = if self.is_local { "127.0.0.1:" } else { "" };
+        let protocol = if self.port.protocol == "udp" { "/udp" } else { "" };
+        format!("{address}{other}:{}{protocol}", self.target)
+    }
+
+    /// `None`: only clients on the agent's host reach it, which this one may not be.
+    fn address_at(&self, balancer: &Balancer) -> Option<SocketAddr> {
+        let agent = balancer.agent.parse::<SocketAddr>().ok()?.ip();
+        let published: IpAddr = balancer.publish_address.parse().ok()?;
+        let ip = match self.is_local {
+            true => {
+                std::net::UdpSocket::bind((agent, 0)).ok().map(|_| Ipv4Addr::LOCALHOST.into())?
+            }
+            false if published.is_unspecified() => agent,
+            false => published,
+        };
+        Some(SocketAddr::new(ip, self.port.number))
+    }
+
+    /// Waits until the port answers.
+    async fn answering(&self, services: &Services, mut progress: Progress) -> Option<String> {
+        let service = self.own_service(services)?;
+        let limit = services::limited_to(service);
+        let is_open = |it: &&Balancer| {
+            service.failures.iter().all(|failure| failure.agent_id != it.agent_id)
+                && limit.as_ref().is_none_or(|agents| agents.contains(it.agent_id.as_str()))
+        };
+        let Self { app, port, target, .. } = self;
+        if services.balancers().next().is_none() {
+            errln!(
+                "warning: no agent reports a load balancer, which port {port} of {} needs",
+                escape(app)
+            );
+        }
+        let addresses = services.balancers().filter(is_open).filter_map(|it| self.address_at(it));
+        let addresses = Vec::from_iter(addresses.take(TRIED_MAX));
+        let scheme = match target {
+            443 | 8_443 => "https",
+            _ if NOT_HTTP.contains(target) => "tcp",
+            _ => "http",
+        };
+        if addresses.is_empty() && self.is_local && services.balancers().next().is_some() {
+            let (app, port) = (escape(app), port.number);
+            return Some(format!(
+                "{app} is published at {scheme}://127.0.0.1:{port} on each agent's host"
+            ));
+        }
+        let (first, began) = (addresses.first()?, Instant::now());
+        loop {
+            let found = join_all(addresses.iter().map(|it| answers(*it))).await;
+            if let Some(index) = found.iter().position(|it| *it == Some(true)) {
+                return Some(format!("{} answers at {scheme}://{}", escape(app), addresses[index]));
+            }
+            if !found.contains(&Some(false)) || began.elapsed() > LISTEN_LIMIT {
+                errln!(
+                    "warning: {} doesn't answer at {scheme}://{first} from here yet",
+                    escape(app)
+                );
+                return None;
+            }
+            if began.elapsed() > CONNECT_LIMIT
+                && std::mem::replace(&mut progress, Progress::Silent) == Progress::Shown
+            {
+                let (app, limit) = (escape(app), LISTEN_LIMIT.as_secs());
+                outln!(
+                    "    waiting  {app}: nothing listens behind port {port} yet (up to {limit} s)"
+                );
+            }
+            sleep(CLOSE_LIMIT).await;
+        }
+    }
+}
+
+/// The agent's own port must answer too, or else its address may be that of a tunnel on this machine.
+async fn is_taken_at(balancer: &Balancer, publication: &Publication) -> bool {
+    let accepts = async |address: Option<SocketAddr>| match address {
+        Some(address) => {
+            matches!(timeout(CONNECT_LIMIT, TcpStream::connect(address)).await, Ok(Ok(_)))
+        }
+        None => false,
+    };
+    accepts(publication.address_at(balancer)).await && accepts(balancer.agent.parse().ok()).await
+}
+
+/// Sends nothing. `None`: the address can't be reached from here.
+async fn answers(address: SocketAddr) -> Option<bool> {
+    match timeout(CONNECT_LIMIT, TcpStream::connect(address)).await.ok()? {
+        Ok(stream) => {
+            Some(!matches!(timeout(CLOSE_LIMIT, stream.peek(&mut [0])).await, Ok(Ok(0) | Err(_))))
+        }
+        Err(error) => (error.kind() == ErrorKind::ConnectionRefused).then_some(false),
+    }
+}
+
+impl fmt::Display for Port {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.number, self.protocol)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn app(id: &str, protocol: &str, labels: &Value) -> Value {
+        json!({"id": id, "container": {"portMappings": [{"containerPort": 80, "protocol": protocol, "labels": labels}]}})
+    }
+
+    #[test]
+    fn a_port_is_either_on_all_addresses_or_on_loopback() {
+        let (public, local) = (json!({PUBLISH: "8000"}), json!({PUBLISH_LOCAL: "8000"}));
+        for (new, old, refusal) in [
+            (&local, &public, Some("/old publishes it on all addresses")),
+            (&public, &local, Some("/old publishes it on 127.0.0.1")),
+            (&local, &local, None),
+        ] {
+            let wanted = publications("/new", &app("/new", "tcp", new));
+            let checked =
+                check_addresses(&wanted, &["/new".to_owned()], &[&app("/old", "tcp", old)]);
+            let said = checked.err().map(|it| it.to_string());
+            assert_eq!(said.is_some(), refusal.is_some(), "{said:?}");
+            assert!(said.unwrap_or_default().contains(refusal.unwrap_or_default()));
+        }
+    }
+
+    #[test]
+    fn a_port_of_another_app_or_pod_is_named_with_its_owner_unless_sharing_is_meant() {
+        let (plain, weighted) =
+            (json!({PUBLISH: "81, 8000"}), json!({PUBLISH: "8000", WEIGHT: "2"}));
+        let new = app("/new", "tcp", &json!({PUBLISH: "8000"}));
+        let pod = json!({"id": "/old", "containers": [{"endpoints": [{"protocol": ["udp", "tcp"], "labels": plain}]}]});
+        let suspended =
+            json!({"id": "/old", "instances": 0, "portDefinitions": [{"labels": plain}]});
+        let old = app("/old", "tcp", &plain);
+        for (sent, stored, is_new) in [
+            (vec![&new], vec![&old], Some(true)),
+            (vec![&new], vec![&pod], Some(true)),
+            (vec![&new], vec![&app("/old", "tcp", &json!({PUBLISH_LOCAL: "8000"}))], Some(true)),
+            (vec![&old, &new], vec![], Some(true)),
+            (vec![&new], vec![&old, &new], Some(false)),
+            (vec![&new], vec![&new], None),
+            (vec![&new], vec![&suspended], None),
+            (vec![&new], vec![&app("/old", "udp", &plain)], None),
+            (vec![&app("/new", "tcp", &weighted)], vec![&old], None),
+            (vec![&json!({"id": "/old"}), &new], vec![&old], None),
+        ] {
+            let ids = Vec::from_iter(sent.iter().map(|it| text(&it["id"]).to_owned()));
+            let mut wanted =
+                Vec::from_iter(ids.iter().zip(&sent).flat_map(|(id, it)| publications(id, it)));
+            let concern = compare(&mut wanted, &ids, &stored);
+            assert_eq!(concern.as_ref().map(|it| it.is_new), is_new, "{sent:?} {stored:?}");
+            assert!(concern.is_none_or(|it| {
+                it.text.starts_with("port 8000/tcp of /new is also published by /old:")
+            }));
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Variables and labels.
+
+use std::path::{Path, PathBuf};
+
+use meros_cli_shared::failure::Failure;
+use meros_draft::Draft;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct EnvironmentFlags {
+    /// Set an environment variable; NAME alone takes its value from this shell
+    #[arg(short, long, visible_alias = "env-add", value_name = "NAME=VALUE")]
+    env: Vec<String>,
+    /// Set the environment variables of a file with a NAME=VALUE on each line
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Set a label
+    #[arg(short, long, visible_alias = "label-add", value_name = "NAME=VALUE")]
+    label: Vec<String>,
+}
+
+impl EnvironmentFlags {
+    pub(super) fn apply(&self, draft: &mut Draft) -> Result<(), Failure> {
+        let mut variables = Vec::new();
+        for file in &self.env_file {
+            variables.extend(read_variables(file)?);
+        }
+        variables.extend(self.env.iter().map(|text| {
+            // Values may be secret, and an error may end up in a log.
+            let name = text.split('=').next().unwrap_or_default();
+            (format!("--env {name}"), text.clone())
+        }));
+        for (option, text) in variables {
+            let (name, value) = match text.split_once('=') {
+                Some((name, value)) => (name, value.to_owned()),
+                None => match std::env::var(&text) {
+                    Ok(value) => (text.as_str(), value),
+                    // As with Docker, a variable that isn't set here is left out.
+                    Err(_) => continue,
+                },
+            };
+            set_entry(draft, "env", name, value, &option)?;
+        }
+        for text in &self.label {
+            let (name, value) = text.split_once('=').unwrap_or((text, ""));
+            set_entry(draft, "labels", name, value.to_owned(), &format!("--label {text}"))?;
+        }
+        Ok(())
+    }
+}
+
+fn set_entry(
+    draft: &mut Draft,
+    field: &'static str,
+    name: &str,
+    value: String,
+    option: &str,
+) -> Result<(), Failure> {
+    if name.is_empty() {
+        return Err(Failure::new(format!("{option}: the name is missing")));
+    }
+    draft.edit(field, option)[name] = value.into();
+    draft.name(format!("/{field}/{name}"), option);
+    Ok(())
+}
+
+/// The `NAME=VALUE` or `NAME` lines of a file, each with its place; comments and empty lines are left out.
+fn read_variables(file: &Path) -> Result<Vec<(String, String)>, Failure> {
+    let text = meros_runtime::text_file::read(file)
+        .map_err(|error| Failure::new(format!("--env-file {}: {error}", file.display())))?;
+    let lines = text.lines().enumerate();
+    let lines = lines.map(|(index, line)| (index + 1, line.trim_start()));
+    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    let named = lines.map(|(number, line)| {
+        (format!("--env-file {}, line {number}", file.display()), line.to_owned())
+    });
+    Ok(named.collect())
+}

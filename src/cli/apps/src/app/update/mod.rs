@@ -1,0 +1,374 @@
+//! `meros app update`: changes what was named of an app, a pod or the members of a group, and nothing else.
+
+mod group;
+mod pod;
+mod typed;
+
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::found::{Found, Scope};
+use meros_cli_shared::cluster::statuses::Kind;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::registry_auth::{self, Login};
+use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::domains::{Domain, domain};
+use meros_draft::ports::{Published, published};
+use meros_draft::{Draft, Mistake, configs, mounts, secrets};
+use meros_sdk::http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use super::change::ChangeRequest;
+use super::settings::container::{Command, command, host_parts, name_in};
+use super::settings::network::{self, Network, network};
+use super::settings::{PREFERENCE, Settings, preference, resources, warn};
+use super::{Change, read_app, rollback};
+
+/// What changes.
+#[derive(Debug, clap::Args)]
+pub struct Flags {
+    // First, since parsing takes the values of the other fields out of the command line.
+    #[command(flatten)]
+    typed: typed::Typed,
+    /// The id of an app or a pod; that of a group stands for all apps and pods in it
+    id: String,
+    /// The container of a pod whose image, command, resources and variables change [default: its only one]
+    #[arg(long, value_name = "NAME")]
+    container: Option<String>,
+    /// Run another image
+    #[arg(long, value_name = "IMAGE", value_parser = meros_draft::words::image)]
+    image: Option<String>,
+    /// Run another shell command
+    #[arg(long, value_name = "COMMAND", conflicts_with = "command")]
+    cmd: Option<String>,
+    /// Arguments for the image's entry point in one text, in place of all earlier ones
+    #[arg(long, value_name = "COMMAND", value_parser = command, allow_hyphen_values = true, conflicts_with_all = ["cmd", "command"])]
+    args: Option<Command>,
+    /// Join networks, also as name=NETWORK,alias=NAME
+    #[arg(long, value_name = "NETWORK", value_parser = network)]
+    network_add: Vec<Network>,
+    /// Return to the previous revision, as `meros app rollback` does
+    #[arg(long)]
+    rollback: bool,
+    #[command(flatten)]
+    settings: Settings,
+    #[command(flatten)]
+    removals: Removals,
+    /// Print the JSON of the changed fields for Marathon, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    change: Change,
+    /// Arguments for the image's entry point, in place of all earlier ones
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<String>,
+}
+
+/// What the app has no longer.
+#[derive(Debug, clap::Args)]
+struct Removals {
+    /// Publish a port no longer: the one that the app listens on
+    #[arg(long, help_heading = "Removing", value_name = "PORT", value_parser = published)]
+    publish_rm: Vec<Published>,
+    /// Remove a domain; its port stays
+    #[arg(long, help_heading = "Removing", value_name = "NAME[/PATH]", value_delimiter = ',', value_parser = domain)]
+    domain_rm: Vec<Domain>,
+    /// Unset an environment variable
+    #[arg(long, help_heading = "Removing", value_name = "NAME")]
+    env_rm: Vec<String>,
+    /// Remove a label
+    #[arg(long, help_heading = "Removing", value_name = "NAME")]
+    label_rm: Vec<String>,
+    /// Remove a constraint
+    #[arg(long, help_heading = "Removing", value_name = "CONSTRAINT", value_parser = constraint)]
+    constraint_rm: Vec<Constraint>,
+    /// Remove a placement preference
+    #[arg(long, help_heading = "Removing", value_name = PREFERENCE, value_parser = preference)]
+    placement_pref_rm: Vec<Constraint>,
+    /// Remove what is mounted at a path in the container
+    #[arg(long, help_heading = "Removing", value_name = "PATH")]
+    mount_rm: Vec<String>,
+    /// Remove a secret, by its name or its path in the container
+    #[arg(long, help_heading = "Removing", value_name = "NAME|PATH")]
+    secret_rm: Vec<String>,
+    /// Remove a config, likewise
+    #[arg(long, help_heading = "Removing", value_name = "NAME|PATH")]
+    config_rm: Vec<String>,
+    /// Leave networks; after the last one, the containers are on the bridge
+    #[arg(long, help_heading = "Removing", value_name = "NETWORK", value_delimiter = ',')]
+    network_rm: Vec<String>,
+    /// Reserve no GPUs
+    #[arg(long, help_heading = "Removing", value_name = "gpu", value_parser = resources::gpu)]
+    generic_resource_rm: Vec<()>,
+    /// Remove a group of the user
+    #[arg(long, help_heading = "Removing", value_name = "GROUP")]
+    group_rm: Vec<String>,
+    /// Remove lines from /etc/hosts
+    #[arg(long, help_heading = "Removing", value_name = "NAME[:ADDRESS]")]
+    host_rm: Vec<String>,
+    /// Remove a DNS server
+    #[arg(long, help_heading = "Removing", value_name = "ADDRESS")]
+    dns_rm: Vec<String>,
+    /// Remove a search domain
+    #[arg(long, help_heading = "Removing", value_name = "DOMAIN")]
+    dns_search_rm: Vec<String>,
+    /// Remove an option of the resolver
+    #[arg(long, help_heading = "Removing", value_name = "OPTION")]
+    dns_option_rm: Vec<String>,
+    /// Remove a kernel parameter
+    #[arg(long, help_heading = "Removing", value_name = "NAME")]
+    sysctl_rm: Vec<String>,
+    /// Remove a limit of each process
+    #[arg(long, help_heading = "Removing", value_name = "NAME")]
+    ulimit_rm: Vec<String>,
+    /// Remove a label of the Docker container
+    #[arg(long, help_heading = "Removing", value_name = "NAME")]
+    container_label_rm: Vec<String>,
+}
+
+/// Fields that Marathon resets in a partial update that doesn't name them.
+const RESET_FIELDS: [&str; 2] = ["executorResources", "resourceLimits"];
+
+/// An app or a pod with the options applied.
+struct Edit {
+    before: Found,
+    /// For a pod, of the app that stands for it.
+    draft: Draft,
+    /// The changed fields of an app, or the whole pod.
+    body: Value,
+    /// Where a pod has the fields of `draft`, as errors name them.
+    places: Vec<(&'static str, String)>,
+    login: Option<Login>,
+    /// Options that remove what it doesn't have.
+    absent: Vec<Mistake>,
+}
+
+/// Changes the app, pod or group.
+pub(super) async fn run(scope: Scope, mut flags: Flags) -> Result<(), Failure> {
+    let marathon = Api::marathon(&flags.change.cluster.marathon);
+    let found = Found::find(&marathon, scope, &flags.id).await?;
+    match flags.dry_run {
+        true => found.mention(&flags.id),
+        false => found.confirm(&flags.id, flags.change.confirmation)?,
+    }
+    flags.typed.check(&found)?;
+    flags.settings.ask(&marathon).await;
+    let mut edits = match found.kind {
+        Kind::Group => group::edits(&flags, &found)?,
+        _ => found.members().into_iter().map(|it| flags.edit(it)).collect::<Result<_, _>>()?,
+    };
+    if let Some(mistake) = take_absent_from_all(&mut edits) {
+        return Err(mistake.into());
+    }
+    let change = flags.change.clone().quiet(flags.settings.quiet);
+    let differs = edits.iter().any(Edit::differs);
+    match (edits.iter().any(|it| it.draft.is_changed()), flags.rollback) {
+        (true, true) => return Err(Failure::new("--rollback can't be combined with changes")),
+        (false, true) => {
+            let back = rollback::Flags::of(found.id, flags.dry_run, change);
+            return rollback::run(scope, back).await;
+        }
+        // For Docker, this option replaces the tasks even if nothing changes.
+        (false, false) if change.is_forced() && !flags.dry_run => {
+            for edit in edits {
+                let mut request = ChangeRequest::for_app(Method::POST, &edit.before.id, None);
+                request.path.push_str("/restart");
+                change.clone().make(request).await?;
+            }
+            return Ok(());
+        }
+        (false, false) => {
+            return Err(Failure::new("nothing to change was named")
+                .hint("`meros app update --help` shows what can be changed"));
+        }
+        (true, false) if change.is_forced() && flags.image.is_some() && !differs => {
+            let how = "nothing changes, so no instance is replaced; --force alone replaces all";
+            warn("--force", how);
+        }
+        (true, false) => {}
+    }
+    // A member that stays as it is need not be free of other deployments.
+    edits.retain(|it| it.differs() || !differs);
+    let name_field = |path: &str| match found.kind {
+        Kind::Group => group::option(&edits, path),
+        _ => edits[0].option(path),
+    };
+    let request = match found.kind {
+        Kind::Group => group::request(&edits),
+        kind => {
+            let method = if kind == Kind::Pod { Method::PUT } else { Method::PATCH };
+            let request = ChangeRequest::for_app(method, &found.id, Some(edits[0].body.clone()));
+            ChangeRequest { path: found.path(), ..request }
+        }
+    };
+    if flags.dry_run {
+        flags.change.format.print(&request.body.unwrap_or_default());
+        return Ok(());
+    }
+    let joined = network::needed(&flags.network_add);
+    meros_cli_shared::cluster::joining::check(&flags.change.cluster.master, &found.id, &joined)
+        .await?;
+    for login in edits.iter().filter_map(|it| it.login.as_ref()) {
+        login.store(&flags.change.cluster.master).await?;
+    }
+    let is_new_route = request.path == group::WITH_PODS;
+    let made = change.make(ChangeRequest { name_field: &name_field, ..request }).await;
+    if made.is_err() && edits.iter().any(|edit| edit.login.is_some()) {
+        let how = "this login has replaced any earlier one, also for a rollback; if the old image \
+            needs another, send that one again";
+        warn(registry_auth::OPTION, how);
+    }
+    made.map_err(|failure| match is_new_route && failure.has_status(StatusCode::NOT_FOUND) {
+        true => failure.hint("a group with pods needs a Marathon of Meros 0.3.0 or later"),
+        false => failure,
+    })
+}
+
+/// The first option that finds nothing to remove in any of `edits`.
+fn take_absent_from_all(edits: &mut [Edit]) -> Option<Mistake> {
+    let (first, others) = edits.split_first_mut()?;
+    let is_in = |it: &Mistake, edit: &Edit| edit.absent.iter().any(|own| own.what == it.what);
+    first.absent.drain(..).find(|it| others.iter().all(|other| is_in(it, other)))
+}
+
+impl Edit {
+    fn differs(&self) -> bool {
+        match self.before.kind {
+            Kind::Pod => self.body != self.before.definition,
+            _ => self.draft.definition() != self.before.definition,
+        }
+    }
+
+    /// What the user typed for the field at `path` of the body.
+    fn option(&self, path: &str) -> Option<String> {
+        let moved = self.places.iter().find_map(|(field, place)| {
+            Some(format!("/{field}{}", path.strip_prefix(place.as_str())?))
+        });
+        self.draft.option(moved.as_deref().unwrap_or(path))
+    }
+}
+
+/// The partial update that changes only an app's number of instances.
+pub async fn scaling(change: &Change, id: &str, instances: u32) -> Result<Value, Failure> {
+    let app = read_app(&Api::marathon(&change.cluster.marathon), id).await?;
+    Ok(keeping_reset_fields(json!({"instances": instances}), |field| &app[field]))
+}
+
+fn keeping_reset_fields<'a>(
+    mut changes: Value,
+    current: impl Fn(&'static str) -> &'a Value,
+) -> Value {
+    for field in RESET_FIELDS.into_iter().filter(|field| !current(field).is_null()) {
+        changes[field] = current(field).clone();
+    }
+    changes
+}
+
+impl Flags {
+    fn edit(&self, before: Found) -> Result<Edit, Failure> {
+        if before.kind == Kind::Pod {
+            return pod::edit(self, before);
+        }
+        let mut draft = Draft::of(before.definition.clone());
+        let absent = self.apply(&mut draft)?;
+        let login = self.settings.apply_login(&mut draft)?;
+        secrets::drop_unused(&mut draft, &before.definition);
+        let body = keeping_reset_fields(draft.changes(), |field| draft.get(field));
+        Ok(Edit { before, draft, body, places: Vec::new(), login, absent })
+    }
+
+    /// Returns the options that found nothing to remove: in a group, another member may have it.
+    fn apply(&self, draft: &mut Draft) -> Result<Vec<Mistake>, Failure> {
+        if let Some(image) = &self.image {
+            let container = draft.edit("container", "--image");
+            if container.is_null() {
+                *container = json!({ "type": "DOCKER" });
+            }
+            container["docker"]["image"] = image.clone().into();
+        }
+        if let Some(cmd) = &self.cmd {
+            draft.set("cmd", cmd.clone(), "--cmd");
+        }
+        // Removed first, so that something can be removed and added anew in one go.
+        let absent = self.removals.apply(draft)?;
+        network::change(draft, &self.removals.network_rm, &self.network_add)?;
+        let in_one_text = self.args.as_ref().map(|Command(words)| &words[..]);
+        let arguments = in_one_text.or(Some(&self.command[..]).filter(|it| !it.is_empty()));
+        self.settings.apply(draft, arguments)?;
+        meros_draft::networks::assign_ports(draft, "--network-add");
+        if !self.network_add.is_empty() {
+            network::check_ports(draft)?;
+        }
+        Ok(absent)
+    }
+}
+
+impl Removals {
+    fn apply(&self, draft: &mut Draft) -> Result<Vec<Mistake>, Mistake> {
+        let mut absent = Vec::new();
+        for domain in &self.domain_rm {
+            absent.extend(domain.remove_from(draft, &format!("--domain-rm {domain}")).err());
+        }
+        self.publish_rm.iter().try_for_each(|ports| ports.remove_from(draft))?;
+        let constraints = self.constraint_rm.iter().map(|it| ("--constraint-rm ", it));
+        let preferences =
+            self.placement_pref_rm.iter().map(|it| ("--placement-pref-rm spread=", it));
+        for (flag, constraint) in constraints.chain(preferences) {
+            let option = format!("{flag}{}", constraint.text);
+            absent.extend(constraint.remove_from(draft, &option).err());
+        }
+        if !self.generic_resource_rm.is_empty() {
+            draft.set("gpus", 0, "--generic-resource-rm");
+        }
+        for (flag, values) in [
+            ("--env-rm", &self.env_rm),
+            ("--label-rm", &self.label_rm),
+            ("--mount-rm", &self.mount_rm),
+            ("--secret-rm", &self.secret_rm),
+            ("--config-rm", &self.config_rm),
+            ("--group-rm", &self.group_rm),
+            ("--host-rm", &self.host_rm),
+            ("--dns-rm", &self.dns_rm),
+            ("--dns-search-rm", &self.dns_search_rm),
+            ("--dns-option-rm", &self.dns_option_rm),
+            ("--sysctl-rm", &self.sysctl_rm),
+            ("--ulimit-rm", &self.ulimit_rm),
+            ("--container-label-rm", &self.container_label_rm),
+        ] {
+            for value in values {
+                let option = format!("{flag} {value}");
+                if !remove(draft, &flag[2..flag.len() - 3], value, &option) {
+                    absent.push(Mistake::absent(&option));
+                }
+            }
+        }
+        Ok(absent)
+    }
+}
+
+/// Removes what `--KIND-rm VALUE` names; returns whether the app had it.
+fn remove(draft: &mut Draft, kind: &str, value: &str, option: &str) -> bool {
+    let has_name = |pair: &str| name_in(pair) == name_in(value);
+    match kind {
+        "env" | "label" => {
+            let entries = draft.edit(if kind == "env" { "env" } else { "labels" }, option);
+            entries.as_object_mut().is_some_and(|entries| entries.remove(value).is_some())
+        }
+        "mount" => mounts::remove(draft, value, option),
+        "secret" => secrets::remove(draft, false, value, option),
+        "config" => {
+            secrets::remove(draft, true, value, option)
+                || configs::remove(draft, &format!("/{}", value.trim_start_matches('/')), option)
+        }
+        "group" => draft.remove_parameters("group-add", |it| it == value, option),
+        "host" => {
+            let wanted = host_parts(value);
+            let is_meant = |it: &str| wanted == host_parts(it) || wanted == (host_parts(it).0, "");
+            draft.remove_parameters("add-host", is_meant, option)
+        }
+        "container-label" => draft.remove_parameters("label", has_name, option),
+        "sysctl" | "ulimit" => draft.remove_parameters(kind, has_name, option),
+        _ => draft.remove_parameters(kind, |it| it == value, option),
+    }
+}
+
+#[cfg(test)]
+mod tests;

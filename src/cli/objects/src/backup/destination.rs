@@ -1,0 +1,120 @@
+//! `meros backup destination`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::Objects;
+use meros_cli_shared::output::listing::{Listing, Quiet};
+use meros_objects::kinds::backup_destination::{Credentials, Destination};
+use meros_objects::{DEFAULT_NAMESPACE, Spec};
+use meros_runtime::text_file;
+use serde_json::json;
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Order {
+    /// List destinations
+    List {
+        #[command(flatten)]
+        listing: Listing,
+        #[command(flatten)]
+        quiet: Quiet,
+    },
+    /// Create a destination, or replace its settings
+    Set(Settings),
+    /// Remove destinations that no backup uses. Their data stays
+    Remove {
+        /// Their names
+        #[arg(required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Settings {
+    /// Its name
+    name: String,
+    #[arg(help = "A directory that the hosts have mounted, or s3:https://HOST/BUCKET[/PREFIX]")]
+    url: String,
+    /// A file with the password that encrypts the backups; - reads standard input [default: keep password and key]
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// A file with the access key for S3, as ID:SECRET
+    #[arg(long, value_name = "FILE", requires = "password_file")]
+    access_key_file: Option<PathBuf>,
+    /// The bucket's region, if its server doesn't tell
+    #[arg(long)]
+    region: Option<String>,
+    /// The namespaces that may use it, with commas between them; '' for none [default: as before, or default]
+    #[arg(long, value_name = "NAMES")]
+    namespaces: Option<String>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+pub(super) async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List { listing, quiet } => {
+            let none = "no destinations that you may see; only the cluster's admin lists them, and adds one with `meros backup destination set`";
+            objects(&listing.cluster).list(listing.format, quiet, none).await
+        }
+        Order::Set(settings) => set(settings).await,
+        Order::Remove { names, cluster } => objects(&cluster).remove(&names).await,
+    }
+}
+
+async fn set(settings: Settings) -> Result<(), Failure> {
+    let Settings { name, url, password_file, access_key_file, region, namespaces, cluster } =
+        settings;
+    let key = access_key_file.as_deref().map(read).transpose()?.unwrap_or_default();
+    let (id, secret) = key.split_once(':').unwrap_or((&key, ""));
+    let credentials = password_file.as_deref().map(read).transpose()?.map(|password| Credentials {
+        password,
+        access_key_id: id.to_owned(),
+        secret_access_key: secret.to_owned(),
+    });
+    let old: Option<Destination> = objects(&cluster)
+        .all()
+        .await?
+        .iter()
+        .find(|it| it.key.name == name)
+        .and_then(|it| it.spec());
+    let region = region.or_else(|| Some(old.as_ref().filter(|it| it.url == url)?.region.clone()));
+    let namespaces = match (namespaces, old) {
+        (None, Some(old)) => old.namespaces,
+        (given, _) => given
+            .as_deref()
+            .unwrap_or(DEFAULT_NAMESPACE)
+            .split_terminator(',')
+            .map(str::to_owned)
+            .collect(),
+    };
+    let spec = Destination { url, region: region.unwrap_or_default(), namespaces, credentials };
+    outln!("{} is set", objects(&cluster).put(&name, &json!({"spec": spec})).await?.key);
+    if spec.credentials.is_some() {
+        errln!(
+            "Keep the password away from the cluster: it isn't shown again, and no backup opens without it."
+        );
+    }
+    if spec.is_directory() {
+        errln!(
+            "Each host writes to its own {}. Mount shared storage there, or backups are lost with their host.",
+            spec.url
+        );
+    }
+    Ok(())
+}
+
+/// Without the white space around it, as restic reads a password.
+fn read(path: &Path) -> Result<String, Failure> {
+    let text = if path == "-" { io::read_to_string(io::stdin()) } else { text_file::read(path) };
+    let text = text.map_err(|error| Failure::new(format!("read {}: {error}", path.display())))?;
+    Ok(text.trim().to_owned())
+}
+
+fn objects(cluster: &Cluster) -> Objects {
+    Objects::new(&cluster.master, Destination::KIND, None)
+}

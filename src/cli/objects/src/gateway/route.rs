@@ -1,0 +1,214 @@
+//! `meros route`: the routes of apps, and those that users write to split requests among apps.
+
+use meros_api::gateways::{BackendView, RouteView, View};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::routes::{Routes, urls_of};
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::{Place, namespace_of};
+use meros_cli_shared::output::table::Table;
+use meros_cli_shared::output::terminal::escape;
+use meros_draft::json::text;
+use meros_objects::Spec;
+use meros_objects::kinds::route::{Backend, Route, Rule};
+use meros_sdk::http::StatusCode;
+use serde_json::{Value, json};
+
+use super::domain;
+use super::items::{List, Remove, Show, print_route};
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Order {
+    /// List the routes, with their URLs and ready instances
+    List(List),
+    /// Show a route with its rules and problems
+    Show(Show),
+    /// Create or replace a route. Without --domain, only its apps and weights change
+    #[command(visible_alias = "update")]
+    Create(Box<Create>),
+    /// Remove routes
+    Remove(Remove),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Create {
+    /// Its name
+    name: String,
+    /// An app that gets the requests, with a weight of 0 to 1000. Can be repeated
+    #[arg(long = "to", required = true, value_name = "APP[=WEIGHT]", value_delimiter = ',', value_parser = parse_backend)]
+    backends: Vec<Backend>,
+    /// --to names tasks of this framework, or with a leading / the apps of another Marathon
+    #[arg(long, value_name = "NAME", default_value = "marathon")]
+    framework: String,
+    #[command(flatten)]
+    rule: RuleFlags,
+    #[command(flatten)]
+    place: Place,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(requires = "domains")]
+struct RuleFlags {
+    /// A domain, or *.DOMAIN. Can be repeated
+    #[arg(long = "domain", value_name = "DOMAIN", value_delimiter = ',', value_parser = domain::parse)]
+    domains: Vec<String>,
+    /// Only requests at or below this path. Can be repeated
+    #[arg(long = "path", value_name = "PATH")]
+    paths: Vec<String>,
+    /// The name of the apps' port [default: their first TCP port]
+    #[arg(long, value_name = "NAME")]
+    port_name: Option<String>,
+    /// Among the matching routes the highest wins, and then the longest path [default: 0]
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
+    priority: Option<i32>,
+    /// Only at the gateways of this group. Can be repeated
+    #[arg(long = "group", value_name = "NAME", value_delimiter = ',')]
+    groups: Vec<String>,
+    /// Remove this from the beginning of the path
+    #[arg(long, value_name = "PATH")]
+    strip_prefix: Option<String>,
+    /// Whether HTTP is redirected [default: once the domain has a certificate]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    redirect_to_https: Option<bool>,
+    /// Admit only clients of this address or CIDR. Can be repeated
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    allow: Vec<String>,
+    /// Send all requests to the apps by HTTP/2
+    #[arg(long)]
+    http2: bool,
+    /// Keep each client at one instance, with a cookie
+    #[arg(long)]
+    sticky: bool,
+    /// Add the header Strict-Transport-Security
+    #[arg(long)]
+    hsts: bool,
+}
+
+pub async fn run(order: Order) -> Result<(), Failure> {
+    match order {
+        Order::List(flags) => list(&flags).await,
+        Order::Create(flags) => create(*flags).await,
+        Order::Show(show) => {
+            let found = show.read().await?.routes.into_iter().find(|it| it.name == show.name);
+            let route = found.ok_or_else(|| show.missing(Route::KIND.name))?;
+            let spec = show.place.objects(Route::KIND).get(&show.name).await?.spec;
+            print_route(route, Some(spec), show.format);
+            Ok(())
+        }
+        Order::Remove(Remove { names, place }) => {
+            let routes = place.objects(Route::KIND);
+            for name in &names {
+                // It is removed anyway, since its framework may be gone.
+                if let Some(why) = derivation(name, &routes.get(name).await?.spec) {
+                    errln!("warning: {}, and restores it while that has a domain", escape(&why));
+                }
+            }
+            routes.remove(&names).await
+        }
+    }
+}
+
+async fn list(flags: &List) -> Result<(), Failure> {
+    let all = flags.read().await?.routes;
+    if flags.listing.format.is_data() {
+        flags.listing.format.print(&json!(all));
+        return Ok(());
+    }
+    let mut table = Table::new(&["NAME", "NAMESPACE", "STATE", "READY", "APPS", "URLS"]);
+    for route in &all {
+        let backends = || route.backends.iter();
+        let sum = |count: fn(&BackendView) -> usize| backends().map(count).sum::<usize>();
+        let apps = backends().map(|it| match backends().count() {
+            1 => it.app.clone(),
+            _ => format!("{}={}", it.app, it.weight),
+        });
+        let [name, namespace, state] =
+            [&route.name, &route.namespace, &route.state].map(String::clone);
+        let ready = format!("{}/{}", sum(|it| it.ready), sum(|it| it.instances));
+        let urls = Vec::from_iter(urls_of(route)).join(" ");
+        table.row(vec![name, namespace, state, ready, Vec::from_iter(apps).join(","), urls]);
+    }
+    table.print_unless(flags.quiet, "no routes: see `meros app run --domain`");
+    for problem in Routes(View { routes: all, ..View::default() }).problems() {
+        errln!("warning: {}", escape(&problem));
+    }
+    Ok(())
+}
+
+async fn create(
+    Create { name, mut backends, framework, rule, place }: Create,
+) -> Result<(), Failure> {
+    let (routes, master) = (place.objects(Route::KIND), &place.cluster.master);
+    for backend in &mut backends {
+        if framework == backend.framework {
+            backend.app = format!("/{}", backend.app.trim_matches('/'));
+            check_namespace(&place, &backend.app).await?;
+        }
+        backend.framework.clone_from(&framework);
+    }
+    let old = match routes.get(&name).await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Default::default(),
+        found => found?,
+    };
+    if let Some(why) = derivation(&name, &old.spec) {
+        return Err(Failure::new(why).hint("change the app, or choose another name"));
+    }
+    let rules = match rule.domains.is_empty() {
+        true => {
+            old.spec::<Route>().ok_or_else(|| Failure::new("a new route needs --domain"))?.rules
+        }
+        false => vec![rule.into()],
+    };
+    let spec = Route { owner: String::new(), rules, backends };
+    routes.put(&name, &json!({"version": old.version, "labels": old.labels, "spec": spec})).await?;
+    outln!("route {name} is {}", if old.version == 0 { "created" } else { "changed" });
+    let is_meant = |it: &RouteView| it.name == name && it.namespace == place.namespace();
+    let seen = Routes::settled(&Api::master(master), &spec.backends[0].app, is_meant).await?;
+    seen.judge(&name)?.iter().for_each(|line| outln!("{line}"));
+    Ok(())
+}
+
+async fn check_namespace(place: &Place, app: &str) -> Result<(), Failure> {
+    let own = place.namespace();
+    let is_in_group = app[1..].contains('/');
+    let other = match is_in_group {
+        // Members may not ask for other namespaces.
+        true => namespace_of(&place.cluster.master, app).await.unwrap_or_default(),
+        false => meros_objects::DEFAULT_NAMESPACE.to_owned(),
+    };
+    (other == own).then_some(()).ok_or_else(|| {
+        Failure::new(format!("{app} isn't in the route's namespace, {own}"))
+            .hint("name the app by its whole id, and its namespace with --namespace")
+    })
+}
+
+fn derivation(name: &str, spec: &Value) -> Option<String> {
+    let (owner, app) = (spec["owner"].as_str()?, text(&spec["backends"][0]["app"]));
+    Some(format!("{owner} derives the route {name} from {app}"))
+}
+
+fn parse_backend(text: &str) -> Result<Backend, String> {
+    let (app, weight) = text.rsplit_once('=').unwrap_or((text, "1"));
+    let weight =
+        weight.trim().trim_end_matches('%').parse().ok().filter(|_| !app.trim().is_empty());
+    let weight = weight.ok_or("write it like web or web=90")?;
+    Ok(Backend { app: app.trim().to_owned(), weight, ..Backend::default() })
+}
+
+impl From<RuleFlags> for Rule {
+    fn from(flags: RuleFlags) -> Self {
+        Self {
+            domains: flags.domains,
+            paths: flags.paths,
+            priority: flags.priority.unwrap_or_default(),
+            groups: flags.groups,
+            port_name: flags.port_name.unwrap_or_default(),
+            http2: flags.http2,
+            redirect_to_https: flags.redirect_to_https,
+            hsts: flags.hsts,
+            sticky: flags.sticky,
+            strip_prefix: flags.strip_prefix.unwrap_or_default(),
+            allow: flags.allow,
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The options of `namespace create` and `namespace update`.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use meros_namespaces::{Amounts, Limit, Namespace, Ports, Privilege};
+
+use crate::quota::amounts;
+
+/// An option that is given replaces its setting, and an empty value clears it.
+#[derive(Debug, clap::Args)]
+pub struct Settings {
+    /// What it is for
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// The most that its tasks and reservations have together, as in 'cpus:8;mem:16g'
+    #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
+    quota: Option<Amounts>,
+    /// The size of apps and jobs that name none
+    #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
+    default_task: Option<Amounts>,
+    /// The most that one task has
+    #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
+    max_task: Option<Amounts>,
+    /// The most apps, instances, jobs, frameworks, tasks, processes, host-ports, secrets, secret-bytes, networks, network-rules, tokens, stores or store-bytes, as in
+    /// apps:20,store-bytes:64m. The others stay
+    #[arg(long, value_name = "NAME:NUMBER", value_delimiter = ',', value_parser = limit)]
+    limit: Vec<(Limit, u64)>,
+    /// Its privileges: host-paths, host-network, host-namespaces, devices, capabilities, cached-images, or host for
+    /// all, which amounts to root on every agent
+    #[arg(long, value_name = "PRIVILEGES", value_parser = list::<Privilege>)]
+    allow: Option<BTreeSet<Privilege>>,
+    /// The priority classes that its tasks may have, separated by commas
+    #[arg(long, value_name = "NAMES", value_parser = list::<String>)]
+    priority_classes: Option<BTreeSet<String>>,
+    /// The agents' own networks that its tasks may join, beside the default bridge
+    #[arg(long, value_name = "NAMES", value_parser = list::<String>)]
+    networks: Option<BTreeSet<String>>,
+    /// The ports that it may publish, as in 443,8000-8099
+    #[arg(long, value_name = "PORTS", value_parser = list::<Ports>)]
+    ports: Option<BTreeSet<Ports>>,
+    /// Whom its jobs may notify, as in `https://chat.example/hooks/shop/,@shop.example`
+    #[arg(long, value_name = "RECIPIENTS", value_parser = list::<String>)]
+    notify: Option<BTreeSet<String>>,
+}
+
+impl Settings {
+    pub(super) fn apply(self, mut old: Namespace) -> Namespace {
+        old.limits.extend(self.limit);
+        Namespace {
+            description: self.description.unwrap_or(old.description),
+            quota: self.quota.unwrap_or(old.quota),
+            default_task: self.default_task.unwrap_or(old.default_task),
+            max_task: self.max_task.unwrap_or(old.max_task),
+            privileges: self.allow.unwrap_or(old.privileges),
+            priority_classes: self.priority_classes.unwrap_or(old.priority_classes),
+            networks: self.networks.unwrap_or(old.networks),
+            ports: self.ports.unwrap_or(old.ports),
+            notify: self.notify.unwrap_or(old.notify),
+            ..old
+        }
+    }
+}
+
+fn list<T: FromStr<Err: ToString> + Ord>(text: &str) -> Result<BTreeSet<T>, String> {
+    let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+    items.map(|it| it.parse().map_err(|error: T::Err| error.to_string())).collect()
+}
+
+fn limit(text: &str) -> Result<(Limit, u64), String> {
+    let (name, number) = text.split_once(':').ok_or("write it as in apps:20")?;
+    let number = match name.ends_with("bytes") {
+        true => meros_proto::docker_values::bytes(number)?.unsigned_abs(),
+        false => number.parse().map_err(|_| format!("'{number}' is not a whole number"))?,
+    };
+    Ok((name.parse()?, number))
+}

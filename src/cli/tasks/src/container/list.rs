@@ -1,0 +1,115 @@
+//! `meros container list`: GET_CONTAINERS.
+
+use std::collections::HashMap;
+
+use futures_util::{StreamExt, stream};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::{Agent, Agents};
+use meros_cli_shared::cluster::container_ids::{AGENTS_AT_ONCE, WITH_LAUNCHED};
+use meros_cli_shared::cluster::containers::container_of;
+use meros_cli_shared::cluster::tasks::{Task, Tasks};
+use meros_cli_shared::cluster::which;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::listing::{Listing, Quiet};
+use meros_cli_shared::output::numbers::age;
+use meros_cli_shared::output::table::Table;
+use meros_draft::json::{items, text};
+use meros_proto::time::Timestamp;
+use serde_json::{Value, json};
+
+/// When a container was started, and the restarts of its task.
+type History = (Option<Timestamp>, Option<u64>);
+
+#[derive(Debug, clap::Args)]
+pub struct Flags {
+    /// Only those of this agent: its id, its end (S1) or its host name
+    agent: Option<String>,
+    #[command(flatten)]
+    quiet: Quiet,
+    #[command(flatten)]
+    listing: Listing,
+}
+
+/// An agent that doesn't answer hides no containers of the others.
+pub(super) async fn run(Flags { agent, quiet, listing }: Flags) -> Result<(), Failure> {
+    let master = Api::master(&listing.cluster.master);
+    let mut agents = Agents::of(&master).await?.slaves;
+    if let Some(name) = agent {
+        agents = vec![which::find(agents, &name)?];
+    }
+    let has_columns = !listing.format.is_data() && !quiet.quiet;
+    let of_tasks = if has_columns { histories(&master).await } else { HashMap::new() };
+    let ask = async |agent: Agent| {
+        let (api, all) = (agent.api(), json!({"show_nested": true, "show_standalone": true}));
+        let answer = api.operator_call("get_containers", all).await;
+        let is_launched = |it: &Value| it["executor_id"].is_null();
+        let mut listed = answer.iter().flat_map(|it| items(&it["get_containers"]["containers"]));
+        let launched = match has_columns && listed.any(is_launched) {
+            true => api.get(WITH_LAUNCHED).await.unwrap_or_default(),
+            false => Value::Null,
+        };
+        (answer, launched, agent)
+    };
+    let answers: Vec<_> = stream::iter(agents).map(ask).buffered(AGENTS_AT_ONCE).collect().await;
+    let mut table =
+        Table::new(&["CONTAINER", "AGENT", "HOST", "KIND", "EXECUTOR", "PID", "RESTARTS", "AGE"]);
+    let (mut all, mut result) = (Vec::new(), Ok(()));
+    for (answer, launched, agent) in answers {
+        let starts = HashMap::<_, _>::from_iter(items(&launched).filter_map(|it| {
+            Some((text(&it["container_id"]), Timestamp::from_secs_f64(it["since"].as_f64()?)))
+        }));
+        let answer = answer.unwrap_or_else(|failure| {
+            result = Err(failure.about(&format!("agent {}", agent.title())));
+            Value::Null
+        });
+        for container in items(&answer["get_containers"]["containers"]) {
+            let mut row = row(container, &agent);
+            let (start, restarts) =
+                of_tasks.get(&row[0]).copied().unwrap_or((starts.get(&*row[0]).copied(), None));
+            row.push(restarts.map_or("-".to_owned(), |count| count.to_string()));
+            row.push(start.map_or("-".to_owned(), age));
+            table.row(row);
+            let mut shown = container.clone();
+            if let Some(fields) = shown.as_object_mut() {
+                fields.insert("agent_id".to_owned(), json!({"value": agent.id}));
+            }
+            all.push(shown);
+        }
+    }
+    match listing.format.is_data() {
+        true => listing.format.print(&all.into()),
+        false if all.is_empty() && result.is_err() => {}
+        false => table.print_unless(quiet, &master.none_of("running containers")),
+    }
+    result
+}
+
+/// By container id. An executor's container has that of its oldest task. The list is useful without them.
+async fn histories(master: &Api) -> HashMap<String, History> {
+    let (mut tasks, mut all) = (Tasks::of(master).await.unwrap_or_default().tasks, HashMap::new());
+    tasks.sort_by_key(Task::began_at);
+    for task in tasks {
+        for id in container_of(&task).into_iter().flat_map(|id| [id.root(), id]) {
+            all.entry(id.to_string()).or_insert((task.began_at(), task.restarts()));
+        }
+    }
+    all
+}
+
+fn row(container: &Value, agent: &Agent) -> Vec<String> {
+    let id = &container["container_id"];
+    let lineage = std::iter::successors(Some(id), |it| it.get("parent"));
+    let mut names = Vec::from_iter(lineage.map(|it| text(&it["value"])));
+    names.reverse();
+    let executor = container["executor_id"]["value"].as_str();
+    let kind = match (names.len(), executor) {
+        (2.., _) => "nested",
+        (_, Some(_)) => "executor",
+        (_, None) => "standalone",
+    };
+    let pid = container["container_status"]["executor_pid"].as_u64();
+    let pid = pid.map_or("-".to_owned(), |it| it.to_string());
+    [&*names.join("."), agent.short_id(), &agent.hostname, kind, executor.unwrap_or("-"), &pid]
+        .map(str::to_owned)
+        .into()
+}

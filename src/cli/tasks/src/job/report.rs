@@ -1,0 +1,185 @@
+//! `meros job list`, `history` and `why`.
+
+use meros_api::jobs::{JobStatus, Run, Runs};
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::demand::Demands;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::listing::Quiet;
+use meros_cli_shared::output::table::Table;
+use meros_cli_shared::output::terminal::escape;
+use meros_draft::json::items;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use super::{RunName, job_path, text, title};
+use crate::task;
+
+const ATTEMPTS_SHOWN: usize = 20;
+
+pub(super) async fn list(
+    batch: &Api,
+    filter: &str,
+    quiet: Quiet,
+    format: Format,
+) -> Result<(), Failure> {
+    let mut jobs = all(batch).await?;
+    jobs.retain(|job| text(&job["id"]).contains(filter));
+    if format.is_data() {
+        format.print(&jobs.into());
+        return Ok(());
+    }
+    let mut table =
+        Table::new(&["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN", "LAST START"])
+            .wide(format, &["CPUS", "MEM(MiB)", "COMMAND"]);
+    for job in &jobs {
+        let (status, mut row) = (JobStatus::of(job), cells(job, &["id", "api"]));
+        let (state, started) =
+            status.last_run.map_or(("-".to_owned(), None), |run| (run.state, run.started_at));
+        row.extend([state, status.successes.to_string(), status.failures.to_string()]);
+        row.extend([next_run(job), time(started.as_deref(), format)]);
+        row.extend(cells(&job["task"], &["cpus", "mem", "cmd"]));
+        table.row(row);
+    }
+    table.print_unless(quiet, "no jobs");
+    Ok(())
+}
+
+pub async fn all(batch: &Api) -> Result<Vec<Value>, Failure> {
+    let (mut jobs, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(after) = next {
+        let page = page_after(batch, &after).await?;
+        jobs.extend(items(&page["jobs"]).cloned());
+        next = page["next"].as_str().map(str::to_owned);
+    }
+    Ok(jobs)
+}
+
+pub(super) async fn page_after(batch: &Api, id: &str) -> Result<Value, Failure> {
+    batch
+        .get(&format!(
+            "/v1/batch/jobs?limit=1000&after={}",
+            utf8_percent_encode(id, NON_ALPHANUMERIC)
+        ))
+        .await
+}
+
+pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<(), Failure> {
+    let Runs { runs } = batch.get(&(job_path(job) + "/runs?limit=10000")).await?;
+    if format.is_data() {
+        format.print(&json!(runs));
+        return Ok(());
+    }
+    let mut table = Table::new(&["RUN", "STATE", "TRIGGER", "STARTED", "ENDED", "MESSAGE"])
+        .wide(format, &["SUCCEEDED", "FAILED"]);
+    for run in runs {
+        let [started, ended] = [run.started_at, run.ended_at].map(|at| time(at.as_deref(), format));
+        let [succeeded, failed] = [run.succeeded, run.failed].map(|count| count.to_string());
+        table.row(vec![
+            run.id.to_string(),
+            run.state,
+            run.trigger,
+            started,
+            ended,
+            run.message,
+            succeeded,
+            failed,
+        ]);
+    }
+    table.print("no runs");
+    Ok(())
+}
+
+/// What [`why`] is made of: the job's status, and the run with its attempts.
+pub async fn explanation(batch: &Api, job: &str, run: Option<u64>) -> Result<Value, Failure> {
+    let (name, shown) =
+        (RunName { job: job.to_owned(), run }, batch.get::<Value>(&job_path(job)).await?);
+    let has_run = run.is_some() || JobStatus::of(&shown).last_run.is_some();
+    let run = if has_run { Some(name.get_of(batch, &shown).await?) } else { None };
+    Ok(json!({"id": job, "status": shown["status"], "run": run}))
+}
+
+/// Explains the run, or the job's last one.
+pub async fn why(batch: &Api, master: &Api, job: &str, run: Option<u64>) -> Result<(), Failure> {
+    let name = RunName { job: job.to_owned(), run };
+    let job: Value = batch.get(&job_path(&name.job)).await?;
+    outln!("next run: {}", next_run(&job));
+    let status = JobStatus::of(&job);
+    for (incident, what) in
+        [(status.last_skipped, "skipped"), (status.last_undelivered, "notification failed")]
+    {
+        if let Some(incident) = incident {
+            outln!("{what} {}: {}", escape(&incident.at), escape(&incident.why));
+        }
+    }
+    if status.last_run.is_none() && name.run.is_none() {
+        return Ok(());
+    }
+    let run = name.get_of(batch, &job).await?;
+    outln!("{} ({}): {}", title(&run), escape(&run.trigger), escape(&run.state));
+    let reasons = run.waiting.iter().flatten().chain([&run.message]).filter(|why| !why.is_empty());
+    reasons
+        .map(|why| escape(why).into_owned())
+        .chain((run.completions != 1).then(|| progress(&run)))
+        .for_each(|line| outln!("  {line}"));
+    if let Some(demand) = &run.demand {
+        let demands = Demands::read(master, &demand.framework_id).await;
+        let sentences = demands.sentences(&demand.id, |_| false);
+        sentences.iter().for_each(|line| outln!("  {}", escape(line)));
+    }
+    outln!();
+    let (failed, others): (Vec<_>, Vec<_>) =
+        run.attempts().cloned().partition(|attempt| attempt.state == "failed");
+    let mut table =
+        Table::new(&["INDEX", "ATTEMPT", "STATE", "HOST", "STARTED", "ENDED", "MESSAGE"]);
+    for it in failed.into_iter().chain(others).take(ATTEMPTS_SHOWN) {
+        let [started, ended] =
+            [it.started_at, it.ended_at].map(|at| time(at.as_deref(), Format::default()));
+        let [index, attempt] = [it.index, it.attempt].map(|number| number.to_string());
+        let host = it.host.unwrap_or_else(|| "-".to_owned());
+        table.row(vec![index, attempt, it.state, host, started, ended, it.message]);
+    }
+    table.print("no tasks");
+    if run.attempts().len() > ATTEMPTS_SHOWN {
+        outln!("only {ATTEMPTS_SHOWN} attempts are shown, failed ones first");
+    }
+    let crashed = run.attempts().rfind(|attempt| attempt.state == "failed");
+    if let Some(id) =
+        crashed.and_then(|it| it.task_id.as_deref()).filter(|_| run.state != "succeeded")
+    {
+        task::show::print_quote(id, &task::show::last_lines(master, id).await);
+    }
+    Ok(())
+}
+
+pub(super) fn next_run(job: &Value) -> String {
+    let status = JobStatus::of(job);
+    let parents = Vec::from_iter(status.waits_for_jobs.iter().map(|it| escape(it)));
+    match status.next_run_at {
+        _ if job["suspended"] == true => "suspended".into(),
+        Some(time) => escape(&time).into_owned(),
+        None if parents.is_empty() => "on request".into(),
+        None => format!(
+            "after {}",
+            parents.join(if job["after"]["need"] == "any" { " or " } else { " and " })
+        ),
+    }
+}
+
+pub(super) fn progress(run: &Run) -> String {
+    format!(
+        "{} of {} succeeded, {} failed, {} running",
+        run.succeeded,
+        run.completions,
+        run.failed,
+        run.running.unwrap_or_default()
+    )
+}
+
+fn cells(object: &Value, keys: &[&str]) -> Vec<String> {
+    keys.iter().map(|key| text(&object[key])).collect()
+}
+
+fn time(at: Option<&str>, format: Format) -> String {
+    format.time(at.unwrap_or("-"))
+}

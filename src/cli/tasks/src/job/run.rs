@@ -1,0 +1,327 @@
+//! `meros job run`: starts a job, or makes one from a command.
+
+use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use meros_api::jobs::Run;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::confirmation::Confirmation;
+use meros_cli_shared::registry_auth::Login;
+use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::mounts::{self, Mount};
+use meros_draft::secrets::{self, Attachment};
+use meros_draft::{Draft, named_volumes, units};
+use meros_sdk::http::{Method, StatusCode};
+use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{follow, job_path, run_path, title};
+
+/// A job without a name or a schedule is deleted so long after its run.
+const KEPT: Duration = Duration::from_hours(24);
+/// A script travels in a variable, which Linux limits to 128 KiB.
+const SCRIPT_BYTES_MAX: u64 = 100_000;
+/// Files travel in the job's definition, which is limited to 256 KiB.
+const FILES_BYTES_MAX: u64 = 100_000;
+const RUN_SCRIPT: &str = r#"s=$MESOS_SANDBOX/script; printf %s "$JOB_SCRIPT" >"$s" && chmod +x "$s" && unset JOB_SCRIPT && exec "$s""#;
+/// As a shell reports SIGINT.
+const EXIT_INTERRUPTED: u8 = 130;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Flags {
+    /// A submitted job
+    #[arg(value_parser = super::job_id, conflicts_with = "Settings", required_unless_present_any = ["command", "image"])]
+    pub(super) job: Option<String>,
+    /// A program on the agents or a local script (./NAME), and its arguments. With JOB: more arguments for it
+    #[arg(last = true)]
+    command: Vec<String>,
+    /// Return once the run is accepted
+    #[arg(short = 'd', long, visible_alias = "detach")]
+    no_wait: bool,
+    /// Start JOB only if none of its runs has this token
+    #[arg(long, requires = "job")]
+    token: Option<String>,
+    #[command(flatten)]
+    pub(super) confirmation: Confirmation,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+#[derive(Debug, clap::Args)]
+struct Settings {
+    /// The new job's id. A named job is kept until it is removed
+    #[arg(long, value_name = "ID", value_parser = super::job_id)]
+    name: Option<String>,
+    /// Run at these times instead of now, such as '30 2 * * MON-FRI' or @daily
+    #[arg(long, value_name = "SCHEDULE")]
+    cron: Option<String>,
+    /// The time zone of --cron, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE", requires = "cron")]
+    time_zone: Option<String>,
+    /// CPUs of each task [default: 0.1]
+    #[arg(long, value_parser = units::cpus)]
+    cpus: Option<f64>,
+    /// Memory of each task, such as 512m [default: 128m]
+    #[arg(long, visible_alias = "mem", value_parser = units::mebibytes)]
+    memory: Option<f64>,
+    /// Run in a container of this Docker image
+    #[arg(long, value_parser = meros_draft::words::image)]
+    image: Option<String>,
+    /// Join networks; or bridge, host or none [default: host, or bridge where a namespace forbids that]
+    #[arg(long, value_name = "NETWORK", requires = "image", value_delimiter = ',', value_parser = network)]
+    network: Vec<String>,
+    /// Mount a directory of the agent, or a volume by its name
+    #[arg(short, long, requires = "image", value_name = "SOURCE:TARGET[:ro]", value_parser = mounts::volume)]
+    volume: Vec<Mount>,
+    /// Mount something, as `meros app run` does
+    #[arg(long, requires = "image", value_name = "MOUNT", value_parser = mounts::mount)]
+    mount: Vec<Mount>,
+    /// Set a variable
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
+    env: Vec<(String, String)>,
+    /// Give it a secret, as `meros app run` does. Without an image its file is in the sandbox
+    #[arg(long, value_name = "NAME|source=NAME,env=VARIABLE", value_parser = secrets::secret)]
+    secret: Vec<Attachment>,
+    /// Give it a config, likewise
+    #[arg(long, value_name = "NAME|source=NAME,target=PATH", value_parser = secrets::config)]
+    config: Vec<Attachment>,
+    /// Store your login to the image's registry as a secret, with which agents pull it
+    #[arg(long, requires = "image", requires = "name")]
+    with_registry_auth: bool,
+    /// Send a local file into the sandbox of each task
+    #[arg(long, value_name = "FILE")]
+    file: Vec<PathBuf>,
+    /// Where it may run: rack==r1, rack!=r1
+    #[arg(long, value_parser = constraint)]
+    constraint: Vec<Constraint>,
+    /// Run N tasks, with JOB_COMPLETION_INDEX from 0
+    #[arg(long, value_name = "N")]
+    array: Option<u32>,
+    /// Run one task on each agent that meets the constraints
+    #[arg(long, conflicts_with = "array")]
+    every_agent: bool,
+    /// At most N tasks at once
+    #[arg(long, value_name = "N")]
+    parallelism: Option<u32>,
+    /// Try a failed task up to N more times
+    #[arg(long, value_name = "N")]
+    retries: Option<u32>,
+    /// Kill a task after this time, such as 10m
+    #[arg(long, value_parser = units::duration)]
+    time_limit: Option<Duration>,
+    /// Priority class, as `meros priority list` lists them
+    #[arg(long, value_name = "NAME", value_parser = crate::priorities::name)]
+    priority_class: Option<String>,
+}
+
+fn variable(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(name, value)| (name.into(), value.into())).ok_or("write NAME=VALUE")
+}
+
+pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Result<(), Failure> {
+    let master = &Api::master(master_address);
+    let (job, args) = match flags.job {
+        Some(job) => (job, flags.command),
+        None => {
+            let is_scheduled = flags.settings.cron.is_some();
+            let (job, stored) =
+                create(batch, master_address, flags.settings, &flags.command).await?;
+            if is_scheduled {
+                outln!("submitted {job}; next run: {}", super::report::next_run(&stored));
+                return Ok(());
+            }
+            (job, Vec::new())
+        }
+    };
+    let parameters = json!({"args": args, "token": flags.token});
+    let run: Run = batch.post(&(job_path(&job) + "/runs"), Some(&parameters)).await?;
+    if flags.no_wait {
+        outln!("{job} {}", run.id);
+        return Ok(());
+    }
+    // Ctrl-C must stop the run as soon as its title is shown.
+    let mut interrupt =
+        signal(SignalKind::interrupt()).map_err(|error| Failure::new(error.to_string()))?;
+    errln!("{}", title(&run));
+    tokio::select! {
+        result = follow::wait(batch, master, &run) => result,
+        Some(()) = interrupt.recv() => {
+            batch.call(Method::POST, &(run_path(run.id) + "/stop"), None).await?;
+            Err(Failure::new(format!("{} is being stopped", title(&run))).exit_code(EXIT_INTERRUPTED))
+        }
+    }
+}
+
+/// Makes a job from a command, and returns its id and the server's view of it.
+async fn create(
+    batch: &Api,
+    master_address: &str,
+    mut settings: Settings,
+    command: &[String],
+) -> Result<(String, Value), Failure> {
+    let job = match &settings.name {
+        None => new_id(command.first().or(settings.image.as_ref())),
+        Some(name) => match batch.get::<Value>(&job_path(name)).await {
+            Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => name.clone(),
+            Err(failure) => return Err(failure),
+            Ok(_) => {
+                return Err(Failure::new(format!("the job {name} exists")).hint(format!(
+                    "`meros job run {name}` runs it, and `meros job remove {name}` frees its name"
+                )));
+            }
+        },
+    };
+    let login = settings.with_registry_auth.then(|| Login::find(&job, settings.image.as_deref()));
+    let login = login.transpose()?.flatten();
+    settings.secret.extend(login.as_ref().map(Login::attachment).transpose()?);
+    let names = settings.network.iter().map(String::as_str);
+    let names = Vec::from_iter(names.filter(|it| meros_namespaces::may_name_cluster_network(it)));
+    meros_cli_shared::cluster::joining::check(master_address, &job, &names).await?;
+    let definition = definition(settings, command)?;
+    if let Some(login) = login {
+        login.store(master_address).await?;
+    }
+    crate::priorities::warn_of_unknown(&Api::master(master_address), &definition).await;
+    let option = |path: &str| match path {
+        "/id" => Some("--name".to_owned()),
+        _ if path.starts_with("/task/docker/network") => Some("--network".to_owned()),
+        _ => path.starts_with("/schedules").then(|| "--cron".to_owned()),
+    };
+    let stored = batch.call(Method::PUT, &job_path(&job), Some(&definition)).await;
+    Ok((job, stored.map_err(|failure| failure.name_fields(option))?))
+}
+
+/// The program's name, and a suffix that differs each time.
+fn new_id(program: Option<&String>) -> String {
+    let file = program.and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+    let name: String = file.chars().take_while(char::is_ascii_alphanumeric).take(30).collect();
+    let suffix = RandomState::new().hash_one(SystemTime::now()) >> 16;
+    format!("{}-{suffix:012x}", if name.is_empty() { "job" } else { &name })
+}
+
+fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> {
+    for Constraint { text, warning, .. } in &settings.constraint {
+        warning.iter().for_each(|warning| errln!("warning: --constraint {text}: {warning}"));
+    }
+    let constraints = settings.constraint.into_iter().map(|it| it.value).filter(|it| !it.is_null());
+    let is_temporary = settings.name.is_none() && settings.cron.is_none();
+    let schedule = settings.cron.map(|cron| json!({"cron": cron, "timeZone": settings.time_zone}));
+    let mut app = Draft::of(json!({"container": {"docker": {"image": settings.image}}}));
+    for mount in settings.volume.iter().chain(&settings.mount) {
+        mount.add_to(&mut app, !settings.every_agent)?;
+    }
+    let container = app.get("container").clone();
+    settings.secret.iter().chain(&settings.config).for_each(|it| it.add_to(&mut app, ""));
+    let mut task = json!({
+        "args": command,
+        "fetch": fetches(&settings.file)?,
+        "cpus": settings.cpus,
+        "mem": settings.memory,
+        "env": Value::from_iter(settings.env),
+        "constraints": Value::from_iter(constraints),
+        "docker": settings.image.map(|_| container["docker"].clone()),
+        "timeLimitSeconds": settings.time_limit.map(|limit| limit.as_secs_f64()),
+    });
+    if container["volumes"].is_array() {
+        task["docker"]["volumes"] = named_volumes::for_job(&container["volumes"]);
+    }
+    meros_draft::networks::set_of_job(&mut task["docker"], &settings.network);
+    secrets::move_to_task(&app.definition(), &mut task);
+    if let [path, args @ ..] = command
+        && (path.starts_with("./") || path.starts_with("../"))
+    {
+        task["env"]["JOB_SCRIPT"] = json!(script(path)?);
+        (task["cmd"], task["args"]) = (json!(RUN_SCRIPT), json!(args));
+    }
+    let mut job = json!({
+        "description": command.join(" "),
+        "task": task,
+        "completions": settings.array,
+        "everyAgent": settings.every_agent,
+        "parallelism": settings.parallelism,
+        "retry": {"limit": settings.retries},
+        "schedules": Vec::from_iter(schedule),
+        "deleteAfterSeconds": is_temporary.then_some(KEPT.as_secs()),
+    });
+    // Earlier releases refuse the key, even with null.
+    if let Some(class) = settings.priority_class {
+        job["priorityClass"] = json!(class);
+    }
+    Ok(job)
+}
+
+/// Parses `NAME` or `name=NAME`.
+fn network(text: &str) -> Result<String, String> {
+    match text.split_once('=').unwrap_or(("name", text)) {
+        ("name", "") => Err("a name is empty".to_owned()),
+        ("name", name) => Ok(name.to_owned()),
+        (key, _) => Err(format!("{key} isn't supported for a job: give only names of networks")),
+    }
+}
+
+/// Entries of `fetch` that hold the files themselves.
+fn fetches(files: &[PathBuf]) -> Result<Vec<Value>, Failure> {
+    let (mut all, mut bytes_left) = (Vec::<Value>::new(), FILES_BYTES_MAX);
+    for path in files {
+        let failure = |why: &str| Failure::new(format!("--file {}: {why}", path.display()));
+        let mut content = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(bytes_left + 1).read_to_end(&mut content))
+            .map_err(|error| failure(&error.to_string()))?;
+        bytes_left = bytes_left.checked_sub(content.len() as u64).ok_or_else(|| {
+            failure(&format!("the files are larger than {FILES_BYTES_MAX} bytes"))
+                .hint("put large input into the image, or name its URL in `fetch` of a job's file")
+        })?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if matches!(&*name, "stdout" | "stderr" | "script")
+            || all.iter().any(|it| it["destPath"] == *name)
+        {
+            return Err(failure("the sandbox has another file of this name"));
+        }
+        let uri = format!("data:;base64,{}", STANDARD.encode(content));
+        all.push(json!({"uri": uri, "destPath": name, "extract": false}));
+    }
+    Ok(all)
+}
+
+fn script(path: &str) -> Result<String, Failure> {
+    let failure = |why: String| {
+        Failure::new(format!("{path}: {why}")).hint(
+            "a relative path is a script that is sent along; name other programs as the agents do",
+        )
+    };
+    if std::fs::metadata(path).is_ok_and(|file| file.len() > SCRIPT_BYTES_MAX) {
+        return Err(failure(format!("larger than {SCRIPT_BYTES_MAX} bytes")));
+    }
+    match meros_runtime::text_file::read(Path::new(path)) {
+        Ok(text) if text.contains('\0') => Err(failure("not a text file".into())),
+        Ok(text) => Ok(text.replace("\r\n", "\n")),
+        Err(error) => Err(failure(error.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn commas_separate_networks_and_an_alias_is_refused() {
+        let networks = |value| {
+            let line = ["run", "--image", "x", "--network", value];
+            let matches = Settings::augment_args(Command::new("run")).try_get_matches_from(line)?;
+            Settings::from_arg_matches(&matches).map(|it| it.network)
+        };
+        assert_eq!(networks("a,name=b").unwrap(), ["a", "b"]);
+        for (value, says) in [("a,alias=b", "alias isn't supported"), ("a,", "is empty")] {
+            assert!(networks(value).is_err_and(|it| it.to_string().contains(says)), "{value}");
+        }
+    }
+}
