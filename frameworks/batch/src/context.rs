@@ -6,6 +6,7 @@ use http::StatusCode;
 use meros_batch_core::spec::{Dialect, JobSpec};
 use meros_batch_core::{Answer, Batch, Input, Job, Refusal};
 use meros_plugin_api::authz::Action;
+use meros_proto::error_code::ErrorCode;
 use meros_proto::{docker_options, labels};
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_service::http::{ApiError, Reply, Request};
@@ -102,8 +103,9 @@ impl Context<'_> {
             self.api.replies.ask(|to| self.api.inbox.try_send(Input::Request(to, work))).await;
         answer.map_err(|refused| match refused {
             Refused::Full => ApiError::overloaded(),
-            Refused::Stopped => ApiError::Message(
+            Refused::Stopped => ApiError::Named(
                 StatusCode::SERVICE_UNAVAILABLE,
+                ErrorCode::LeaderSilent,
                 "The leader is stopping: ask again.".into(),
             ),
         })
