@@ -407,7 +407,7 @@ impl Api {
             // No credential helps with an agent that authenticates nobody.
             StatusCode::FORBIDDEN if code == Some(ErrorCode::AnonymousExec) => {
                 Err(self.rejected(&answer).hint(
-                    "set one of them on the agent and restart it; the package takes MEROS_ANONYMOUS_EXEC=true in \
+                    "restart the agent with one of them, or with --access cluster if the masters have that; the package takes MEROS_ANONYMOUS_EXEC=true in \
                      /etc/meros/agent.env, which is safe only while the agent listens on loopback",
                 ))
             }
