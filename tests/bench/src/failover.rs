@@ -118,6 +118,8 @@ async fn lose(
     in_order: bool,
 ) -> anyhow::Result<RecoveryTimes> {
     let (lost, term) = cluster.masters.leader(&cluster.http).await?;
+    // The driver backs off if its subscriptions keep ending sooner.
+    sleep(ELECTION_TIMEOUT).await;
     // Earlier offers must not be counted.
     while timeout(AGAIN, events.next()).await.is_ok() {}
     let began = Instant::now();
