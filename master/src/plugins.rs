@@ -24,5 +24,5 @@ fn answer(host: &Host, guard: &Guard, request: &Request) -> Response {
         let refusal = not_authorized("read this endpoint", Action::ViewFlags);
         return respond::text(StatusCode::FORBIDDEN, refusal);
     }
-    json(request, serde_json::json!(Plugins { plugins: host.health() }).to_string().into_bytes())
+    json(request, serde_json::json!(Plugins::of(host.health())).to_string().into_bytes())
 }

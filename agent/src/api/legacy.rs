@@ -40,7 +40,7 @@ impl Api {
             Route::Plugins => {
                 let mut all = self.plugins.health();
                 all.extend(self.volumes.iter().flat_map(|it| it.csi_drivers().health()));
-                Answer::json(&json!(Plugins { plugins: all }), callback)
+                Answer::json(&json!(Plugins::of(all)), callback)
             }
             _ => {
                 let view = match self.view(request).await {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use meros_api::plugins::{MarathonPlugin, MarathonPlugins};
+use meros_api::plugins::{Health, MarathonPlugin, MarathonPlugins};
 use meros_plugin_api::authz::Action;
 use meros_proto::versions::MARATHON_VERSION;
 use meros_runtime::spawn::spawn;
@@ -56,13 +56,14 @@ pub(crate) fn config(api: &Api, request: &Request) -> Result<Reply, ApiError> {
 
 /// GET `/v2/plugins`
 pub(crate) fn plugins(api: &Api) -> Reply {
-    let shown = api.term.plugins.health().into_iter().map(|info| MarathonPlugin {
-        id: info.name.clone(),
-        plugin: info.point.clone(),
-        implementation: info.name.clone(),
-        tags: Vec::new(),
-        info,
-    });
+    let shown =
+        api.term.plugins.health().into_iter().map(Health::from).map(|info| MarathonPlugin {
+            id: info.name.clone(),
+            plugin: info.point.clone(),
+            implementation: info.name.clone(),
+            tags: Vec::new(),
+            info,
+        });
     Reply::ok(&MarathonPlugins { plugins: shown.collect() })
 }
 

@@ -76,7 +76,7 @@ impl Drivers {
             {
                 (status.state, status.error) = (State::Failed, Some(format!("it {why}")));
             }
-            status.into_health(POINT)
+            Health { point: POINT, status }
         };
         self.all().map(of).collect()
     }

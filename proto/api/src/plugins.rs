@@ -9,6 +9,12 @@ pub struct Plugins {
     pub plugins: Vec<Health>,
 }
 
+impl Plugins {
+    pub fn of(all: Vec<impl Into<Health>>) -> Self {
+        Self { plugins: all.into_iter().map(Into::into).collect() }
+    }
+}
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

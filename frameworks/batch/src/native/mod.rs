@@ -68,7 +68,7 @@ pub(crate) async fn route(cx: Context<'_>, method: &str, path: &[&str]) -> Outco
         ("GET", ["space", namespace]) => space(cx, namespace).await,
         ("GET", ["plugins"]) => {
             cx.authorize(ViewSystem, "/v1/batch/plugins")?;
-            Ok(Reply::ok(&Plugins { plugins: cx.api.term.plugins.health() }))
+            Ok(Reply::ok(&Plugins::of(cx.api.term.plugins.health())))
         }
         ("GET", ["events"]) => {
             cx.authorize(ViewSystem, "/v1/batch/events")?;

@@ -4,17 +4,42 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use meros_api::plugins::Health;
+use serde::Serialize;
 
 use super::call::{Plugin, SOCKET_VARIABLE, VERSION, description, handshake};
 use super::point::Point;
 use super::secrets::check_scheme;
 use crate::flags::Directory;
-use crate::supervision::{Description, Folder, Plugins, Protocol, Socket};
+use crate::supervision::{Description, Folder, Plugins, Protocol, Socket, State, Status};
 
 /// The plugins of one point. Clones share them, and the default has none.
 #[derive(Debug, Clone, Default)]
 pub struct Host(Option<(Point, Arc<Plugins>)>);
+
+/// What the roles' APIs show of a plugin.
+#[derive(Debug, Clone, Serialize)]
+pub struct Health {
+    /// The name of its point.
+    pub point: &'static str,
+    /// Its process.
+    #[serde(flatten)]
+    pub status: Status,
+}
+
+impl From<Health> for meros_api::plugins::Health {
+    fn from(health: Health) -> Self {
+        let Status { name, state, version, pid, restarts, error, .. } = health.status;
+        let state = match state {
+            State::Starting => "starting",
+            State::Running => "running",
+            State::Failed => "failed",
+            State::Refused => "refused",
+            State::Stopped => "stopped",
+        };
+        let (point, state) = (health.point.to_owned(), state.to_owned());
+        Self { name, point, state, version, pid, restarts, error }
+    }
+}
 
 impl Host {
     /// Runs the programs in the point's folder of `directory`. Doesn't wait for them.
@@ -41,7 +66,7 @@ impl Host {
 
     /// Of all plugins.
     pub fn health(&self) -> Vec<Health> {
-        let of = |it: Plugin| it.supervised.status().into_health(it.point.name());
+        let of = |it: Plugin| Health { point: it.point.name(), status: it.supervised.status() };
         self.all().into_iter().map(of).collect()
     }
 

@@ -17,8 +17,7 @@ mod v1 {
 
 pub use admission::Verdict;
 pub use call::{CallError, Plugin, SOCKET_VARIABLE, text_of, unary};
-pub use host::Host;
-pub use meros_api::plugins::Health;
+pub use host::{Health, Host};
 pub use point::Point;
 pub use v1::{AdmitRequest, Mount, PrepareResponse, Task};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
-use meros_api::plugins::Health;
 use meros_runtime::backoff::Backoff;
+use serde::Serialize;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -68,7 +68,8 @@ pub struct Description {
 }
 
 /// What a plugin is doing.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum State {
     /// Its program hasn't passed the check yet.
     #[default]
@@ -84,7 +85,7 @@ pub enum State {
 }
 
 /// A plugin's health.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub struct Status {
     /// The name of its file.
     pub name: String,
@@ -98,30 +99,8 @@ pub struct Status {
     pub restarts: u64,
     /// Why it is refused, or its last failure.
     pub error: Option<String>,
+    #[serde(skip)]
     timeout: Option<Duration>,
-}
-
-impl Status {
-    /// What the roles' APIs show of it.
-    pub fn into_health(self, point: &str) -> Health {
-        let Self { name, state, version, pid, restarts, error, .. } = self;
-        let state = match state {
-            State::Starting => "starting",
-            State::Running => "running",
-            State::Failed => "failed",
-            State::Refused => "refused",
-            State::Stopped => "stopped",
-        };
-        Health {
-            name,
-            point: point.to_owned(),
-            state: state.to_owned(),
-            version,
-            pid,
-            restarts,
-            error,
-        }
-    }
 }
 
 /// What is wanted of a plugin.
