@@ -580,9 +580,9 @@ paths:
                         role: {type: string}
                         labels: {type: object, additionalProperties: {type: string}}
                         deployments: {type: array, items: {type: object, properties: {id: {type: string}}}}
-                        progress: {type: object, description: 'Of an update: updated, instances, waitsFor, and failure with message and attempts while agents cannot get its images or URIs'}
-                        lastTaskFailure: {type: object}
-                        autoscale: {type: object, description: 'min, max, and lastDecision and lastChange with at, from, to and reason'}
+                        progress: {$ref: '#/components/schemas/Progress'}
+                        lastTaskFailure: {$ref: '#/components/schemas/TaskFailure'}
+                        autoscale: {$ref: '#/components/schemas/AutoscaleStatus'}
                         rolledBack: {type: string, description: 'Why the last update was rolled back; unknown after a failover'}
                         waitsForVolume: {type: string, description: 'Why no agent can give a waiting instance its named volumes'}
                         routeNotes: {type: array, items: {type: string}, description: 'Why the route is not stored, and labels of marathon-lb without effect'}
@@ -810,6 +810,43 @@ paths:
         '200': {description: OK, content: {text/plain: {}}}
         default: {$ref: '#/components/responses/Error'}
 components:
+  schemas:
+    Progress:
+      type: object
+      description: Of an update
+      properties:
+        updated: {type: integer}
+        instances: {type: integer}
+        waitsFor: {type: string}
+        failure:
+          type: object
+          description: While an agent cannot get the images or URIs
+          properties: {message: {type: string}, attempts: {type: integer}}
+    TaskFailure:
+      type: object
+      properties:
+        appId: {type: string}
+        host: {type: string}
+        message: {type: string}
+        state: {type: string}
+        taskId: {type: string}
+        timestamp: {type: string}
+        version: {type: string}
+        slaveId: {type: string}
+    AutoscaleStatus:
+      type: object
+      properties:
+        min: {type: integer}
+        max: {type: integer}
+        lastDecision: {$ref: '#/components/schemas/AutoscaleDecision'}
+        lastChange: {$ref: '#/components/schemas/AutoscaleDecision'}
+    AutoscaleDecision:
+      type: object
+      properties:
+        at: {type: string}
+        from: {type: integer}
+        to: {type: integer}
+        reason: {type: string}
   securitySchemes:
     basic: {type: http, scheme: basic}
   parameters:

@@ -1,23 +1,26 @@
 //! Shows the autoscaler's last decisions, in `/v2/statuses` and on an app's page.
 
 use maud::{Markup, html};
+use meros_api::apps;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::autoscaler::Decision;
 use meros_marathon_core::view::View;
 use meros_web::{facts, show};
-use serde_json::{Value, json};
 
-use super::pods::pruned;
-
-pub(super) fn status(view: &View, app: &RunSpec) -> Option<Value> {
+pub(super) fn status(view: &View, app: &RunSpec) -> Option<apps::Autoscale> {
     let (settings, report) = (app.autoscale.as_ref()?, view.autoscaling.get(&app.id));
-    let shown = |it: &Decision| json!({"at": it.at.to_string(), "from": it.from, "to": it.to, "reason": it.reason});
-    Some(pruned(json!({
-        "min": settings.min,
-        "max": settings.max,
-        "lastDecision": report.map(|it| shown(&it.decision)),
-        "lastChange": report.and_then(|it| it.change.as_ref()).map(shown),
-    })))
+    let shown = |it: &Decision| apps::Decision {
+        at: it.at.to_string(),
+        from: it.from,
+        to: it.to,
+        reason: it.reason.clone(),
+    };
+    Some(apps::Autoscale {
+        min: settings.min,
+        max: settings.max,
+        last_decision: report.map(|it| shown(&it.decision)),
+        last_change: report.and_then(|it| it.change.as_ref()).map(shown),
+    })
 }
 
 pub(super) fn panel(view: &View, app: &RunSpec) -> Option<Markup> {

@@ -7,13 +7,12 @@ use meros_api::apps;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::offers::blockers::Blocker;
 use meros_marathon_core::path_id::PathId;
-use meros_marathon_core::view::View;
+use meros_marathon_core::view::{Progress, View};
 use meros_service::http::{ApiError, Reply, Request, render};
-use serde_json::json;
 
 use super::apps::sees;
 use super::context::{Api, app_id};
-use super::model::app_info::TaskFailureView;
+use super::model::app_info::task_failure;
 use super::selector::Selector;
 use super::status::{self, Status, Statuses};
 
@@ -64,16 +63,22 @@ fn of_app(view: &View, app: &RunSpec, status: &Status) -> apps::Status {
         role: Some(app.role.to_string()),
         labels: Some(app.labels.clone()),
         deployments: Some(deployments.map(|id| apps::DeploymentId { id }).collect()),
-        progress: json!(view.progress_of(app)),
-        autoscale: json!(super::autoscaling::status(view, app)),
+        progress: view.progress_of(app).map(progress),
+        autoscale: super::autoscaling::status(view, app),
         rolled_back: view.rollback_of(app).map(|it| it.to_string()),
         route_notes: status::route_notes(view, app),
         waits_for_volume: awaited_volume(view, app, status).map(str::to_owned),
-        last_task_failure: json!(view.failures.get(&app.id).map(|it| TaskFailureView::new(it))),
+        last_task_failure: view.failures.get(&app.id).map(|it| task_failure(it)),
         last_restart: restart
             .map(|it| apps::Restart { task_id: it.task.to_string(), at: it.at.to_string() }),
         ..counts(&app.id, if app.pod.is_some() { "pod" } else { "app" }, status)
     }
+}
+
+fn progress(Progress { updated, instances, waits_for, failure }: Progress) -> apps::Progress {
+    let failure =
+        failure.map(|it| apps::FetchFailure { message: it.message, attempts: it.attempts });
+    apps::Progress { updated, instances, waits_for, failure }
 }
 
 /// Why no agent can give a waiting instance its named volumes.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -41,20 +40,79 @@ pub struct Status {
     pub labels: Option<BTreeMap<String, String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deployments: Option<Vec<DeploymentId>>,
-    #[serde(skip_serializing_if = "Value::is_null")]
-    pub progress: Value,
-    #[serde(skip_serializing_if = "Value::is_null")]
-    pub autoscale: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Progress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub route_notes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for_volume: Option<String>,
-    #[serde(skip_serializing_if = "Value::is_null")]
-    pub last_task_failure: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_task_failure: Option<TaskFailure>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_restart: Option<Restart>,
+}
+
+/// How far an update is.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Progress {
+    pub updated: usize,
+    pub instances: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<FetchFailure>,
+}
+
+/// Why an agent can't get the images or URIs of an update.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct FetchFailure {
+    pub message: String,
+    pub attempts: u32,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Autoscale {
+    pub min: u32,
+    pub max: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_decision: Option<Decision>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_change: Option<Decision>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Decision {
+    pub at: String,
+    pub from: u32,
+    pub to: u32,
+    pub reason: String,
+}
+
+/// As in an app of Marathon's own API.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct TaskFailure {
+    pub app_id: String,
+    pub host: String,
+    pub message: String,
+    pub state: String,
+    pub task_id: String,
+    pub timestamp: String,
+    pub version: String,
+    pub slave_id: String,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -1,9 +1,8 @@
 //! An app with what goes on around it: counts, tasks, deployments, its last failure.
 
+use meros_api::apps;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::Instance;
-use meros_marathon_core::path_id::PathId;
-use meros_marathon_core::version::Version;
 use meros_marathon_core::view::{Progress, TaskFailure, View};
 use meros_proto::labels::COMPOSE_SERVICE;
 use meros_proto::time::Timestamp;
@@ -13,7 +12,7 @@ use super::app_view::AppView;
 use super::deployment_view::Identified;
 use super::readiness_check::ReadinessResultView;
 use super::task_stats::TaskStatsView;
-use super::task_view::{Counts, TaskView, stamp};
+use super::task_view::{Counts, TaskView};
 use crate::api::embed::Embed;
 
 /// An app and what was asked to be embedded.
@@ -37,7 +36,7 @@ pub(crate) struct AppInfoView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     tasks: Option<Vec<TaskView<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    last_task_failure: Option<TaskFailureView<'a>>,
+    last_task_failure: Option<apps::TaskFailure>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tasks_stats: Option<TaskStatsView>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,7 +73,7 @@ impl<'a> AppInfoView<'a> {
                 let shown = if embed.numbers { TaskView::with_number } else { TaskView::new };
                 view.serving_instances_of(&spec.id).filter_map(|it| shown(it)).collect()
             }),
-            last_task_failure: failure.map(|failure| TaskFailureView::new(failure)),
+            last_task_failure: failure.map(|failure| task_failure(failure)),
             tasks_stats: embed
                 .task_stats
                 .then(|| TaskStatsView::new(spec, &instances().collect::<Vec<&Instance>>(), now)),
@@ -119,32 +118,15 @@ impl CountsView {
     }
 }
 
-/// The last failure of a task of an app.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct TaskFailureView<'a> {
-    app_id: &'a PathId,
-    host: &'a str,
-    message: &'a str,
-    state: &'static str,
-    task_id: &'a str,
-    #[serde(serialize_with = "stamp")]
-    timestamp: Timestamp,
-    version: Version,
-    slave_id: &'a str,
-}
-
-impl<'a> TaskFailureView<'a> {
-    pub(crate) fn new(failure: &'a TaskFailure) -> Self {
-        Self {
-            app_id: &failure.app,
-            host: &failure.host,
-            message: &failure.message,
-            state: failure.state.as_str_name(),
-            task_id: failure.task.as_str(),
-            timestamp: failure.at,
-            version: failure.version,
-            slave_id: failure.agent.as_str(),
-        }
+pub(crate) fn task_failure(failure: &TaskFailure) -> apps::TaskFailure {
+    apps::TaskFailure {
+        app_id: failure.app.to_string(),
+        host: failure.host.clone(),
+        message: failure.message.clone(),
+        state: failure.state.as_str_name().to_owned(),
+        task_id: failure.task.to_string(),
+        timestamp: failure.at.to_string(),
+        version: failure.version.to_string(),
+        slave_id: failure.agent.to_string(),
     }
 }

@@ -58,11 +58,11 @@ pub struct Status {
     pub role: String,
     pub labels: Value,
     pub deployments: Value,
-    pub progress: Value,
-    pub(crate) last_task_failure: Value,
+    pub progress: Option<apps::Progress>,
+    pub(crate) last_task_failure: Option<apps::TaskFailure>,
     pub last_restart: Value,
-    #[serde(skip_serializing_if = "Value::is_null")]
-    pub autoscale: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<apps::Autoscale>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub route_notes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -142,7 +142,7 @@ impl Status {
 
     /// `paused, 1 of 4 updated`
     pub fn state_with_progress(&self) -> String {
-        match updated([&self.progress]) {
+        match updated([&json!(self.progress)]) {
             Some(progress) => format!("{}, {progress}", self.state),
             None => self.state.clone(),
         }
@@ -150,20 +150,18 @@ impl Status {
 
     /// What Marathon says about a rollback, autoscaling and the route, each with a heading.
     pub fn notes(&self) -> Vec<(&'static str, String)> {
-        let decision = |key: &str| {
-            let it = self.autoscale.get(key)?;
-            let outcome = match it["from"] == it["to"] {
-                true => format!("stays at {}", it["to"]),
-                false => format!("from {} to {}", it["from"], it["to"]),
+        let decision = |it: &apps::Decision| {
+            let outcome = match it.from == it.to {
+                true => format!("stays at {}", it.to),
+                false => format!("from {} to {}", it.from, it.to),
             };
-            Some(format!("{outcome}, {}: {}", ago(text(&it["at"])), text(&it["reason"])))
+            format!("{outcome}, {}: {}", ago(&it.at), it.reason)
         };
         let pause = if self.state == "suspended" { ", once it is resumed" } else { "" };
-        let bounds = self
-            .autoscale
-            .get("max")
-            .map(|max| format!("{} to {max} instances{pause}", self.autoscale["min"]));
-        let (last, change) = (decision("lastDecision"), decision("lastChange"));
+        let autoscale = self.autoscale.as_ref();
+        let bounds = autoscale.map(|it| format!("{} to {} instances{pause}", it.min, it.max));
+        let last = autoscale.and_then(|it| it.last_decision.as_ref()).map(decision);
+        let change = autoscale.and_then(|it| it.last_change.as_ref()).map(decision);
         let all = [
             ("rolled back", self.rolled_back.clone()),
             ("autoscale", bounds),
