@@ -1,6 +1,7 @@
 //! Interprets the HTTP status of responses to SUBSCRIBE and to other calls (Mesos v1 scheduler
 //! API).
 
+use meros_proto::error_code::ErrorCode;
 use meros_proto::v1::scheduler::call::Type;
 
 /// How to react to a response to SUBSCRIBE that isn't an event stream.
@@ -24,9 +25,9 @@ impl ToSubscribe {
     }
 }
 
-/// Whether a master has refused a request because it came without TLS.
+/// Whether a master has refused a request because it came without TLS. The released `Input::Answered` has no headers.
 pub(super) fn asks_for_tls(status: u16, body: &str) -> bool {
-    status == 400 && body.starts_with("This port speaks TLS only")
+    ErrorCode::of(status, None, body) == Some(ErrorCode::TlsRequired)
 }
 
 /// How to react to the response to another call.

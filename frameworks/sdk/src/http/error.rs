@@ -54,6 +54,12 @@ impl HttpError {
     pub fn is_unsent(&self) -> bool {
         matches!(self, Self::Request { .. } | Self::Connect { .. })
     }
+
+    /// Whether the server's certificate was refused.
+    pub fn is_untrusted(&self) -> bool {
+        // Released programs match all variants and fields, so the cause can only be in the text.
+        matches!(self, Self::Connect { why, .. } | Self::Broken { why, .. } if why.contains("certificate"))
+    }
 }
 
 /// The innermost cause, without the operating system's error number.
@@ -77,6 +83,18 @@ pub(super) fn cause(error: &(dyn Error + 'static)) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_cause_tells_that_a_server_is_untrusted() {
+        let failed = |error: &(dyn Error + 'static)| HttpError::Connect {
+            authority: "certificates.test:443".to_owned(),
+            why: cause(error),
+        };
+        assert!(
+            failed(&rustls::Error::from(rustls::CertificateError::UnknownIssuer)).is_untrusted()
+        );
+        assert!(!failed(&io::Error::from(io::ErrorKind::ConnectionRefused)).is_untrusted());
+    }
 
     #[test]
     fn a_cause_is_one_line_without_numbers() {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use meros_draft::Mistake;
 use meros_proto::error_code::ErrorCode;
-use meros_sdk::http::StatusCode;
+use meros_sdk::http::{HttpError, StatusCode};
 use serde_json::Value;
 
 use crate::output::terminal::escape_lines;
@@ -25,6 +25,8 @@ pub struct Failure {
     pub exit_code: u8,
     /// The server gave no answer, so a later attempt may work.
     pub is_unanswered: bool,
+    /// The server's certificate was refused.
+    pub is_untrusted: bool,
     /// The command has only given up waiting.
     pub is_timeout: bool,
 }
@@ -47,8 +49,14 @@ impl Failure {
             hint: None,
             exit_code: EXIT_FAILED,
             is_unanswered: false,
+            is_untrusted: false,
             is_timeout: false,
         }
+    }
+
+    /// A request that got no answer.
+    pub fn from_http(error: &HttpError) -> Self {
+        Self { is_untrusted: error.is_untrusted(), ..Self::new(error.to_string()).unanswered() }
     }
 
     /// An error answer of a role: `message`, and what its body says beyond that.

@@ -19,12 +19,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// One certificate, in DER.
 pub(crate) struct Authority(Vec<u8>);
 
-/// Whether a request failed because no known authority has signed the server's certificate.
-pub(super) fn is_unknown(failure: &Failure) -> bool {
-    let what = failure.what().to_lowercase();
-    failure.is_unanswered && what.contains("certificate")
-}
-
 impl Authority {
     pub(crate) fn in_options(options: &Options) -> Result<Self, Failure> {
         let der = options.authority.as_ref().and_then(|it| STANDARD.decode(it).ok());

@@ -55,6 +55,6 @@ impl Masters {
                 | SendError::LeaderUnreachable(it),
             ) => it,
         };
-        Err(Failure::new(error.to_string()).unanswered())
+        Err(Failure::from_http(&error))
     }
 }

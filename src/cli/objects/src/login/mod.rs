@@ -64,7 +64,7 @@ pub async fn log_in(flags: Flags, named: Option<String>) -> Result<(), Failure> 
     }
     let masters = connect(&context)?;
     let options: Options = match masters.get(OPTIONS, None).await {
-        Err(failure) if context.certificates.is_none() && authority::is_unknown(&failure) => {
+        Err(failure) if context.certificates.is_none() && failure.is_untrusted => {
             context.certificates = Some(Authority::fetch(&context.master).await?.confirmed()?);
             connect(&context)?;
             masters.get(OPTIONS, None).await?

@@ -464,9 +464,8 @@ impl Api {
     }
 
     fn unreachable(&self, error: HttpError) -> Failure {
-        let what = error.to_string();
         let hint = match self.role {
-            _ if what.contains("certificate") => {
+            _ if error.is_untrusted() => {
                 "give the cluster's certificate authority to `meros context set --authority`, or in SSL_CERT_FILE: \
                  it is authority.pem in /etc/meros/cluster of a server, and in each work directory"
             }
@@ -489,7 +488,7 @@ impl Api {
                 "the agent must be reachable from here: this command talks to it directly"
             }
         };
-        Failure::new(what).hint(hint).unanswered()
+        Failure::from_http(&error).hint(hint)
     }
 
     fn parse<T: DeserializeOwned>(&self, path: &str, answer: &Response) -> Result<T, Failure> {
