@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+pub const NO_GATEWAY: &str = "no gateway is connected: start one with `meros gateway`, or wait 15 s if the leader has just changed";
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_api::gateways::{
-    AddressView, BackendView, CertificateView, GatewayView, RouteView, Trouble,
+    AddressView, BackendView, CertificateView, GatewayView, NO_GATEWAY, RouteView, Trouble,
 };
 use meros_link::gateway::{Instance, Port};
 use meros_link::usage::AppKey;
@@ -108,7 +108,7 @@ impl Context<'_> {
     fn add_rule(&self, route: &Routed, rule: &Rule, checked: &mut CheckedRoute) {
         let serving = || self.gateways.iter().filter(|it| it.0.serves(rule));
         if self.gateways.is_empty() {
-            checked.note("no gateway is connected: start one with `meros gateway`, or wait 15 s if the leader has just changed".to_owned());
+            checked.note(NO_GATEWAY.to_owned());
         } else if serving().next().is_none() {
             checked.note(format!("no gateway serves the group {}", rule.groups.join(" or ")));
         }

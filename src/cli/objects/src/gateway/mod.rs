@@ -9,6 +9,7 @@ mod items;
 
 pub use items::explain;
 
+use meros_api::gateways::NO_GATEWAY;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::table::Table;
@@ -40,6 +41,6 @@ pub async fn run(Order::List(listing): Order) -> Result<(), Failure> {
             problems,
         ]);
     }
-    table.print("no gateway is connected: start one with `meros gateway`, or wait 15 s if the leader has just changed");
+    table.print(NO_GATEWAY);
     Ok(())
 }
