@@ -30,6 +30,8 @@ pub enum Gate {
     RelayedHostPorts,
     /// Quotas limit use, not only requests.
     QuotaEnforcement,
+    /// Identity providers can be trusted with addresses, and have a client for devices.
+    ProviderOptions,
 }
 
 /// Something was asked for that has to wait until the upgrade is finalized.
@@ -74,6 +76,7 @@ impl Gate {
         Self::BackupVerification,
         Self::RelayedHostPorts,
         Self::QuotaEnforcement,
+        Self::ProviderOptions,
     ];
 
     /// The first version that allows it.
@@ -91,6 +94,7 @@ impl Gate {
             Self::BackupVerification => "scheduled verification of backups",
             Self::RelayedHostPorts => "encryption from gateways and published ports to members",
             Self::QuotaEnforcement => "enforcement of quotas on use",
+            Self::ProviderOptions => "trusted addresses or device clients of identity providers",
         }
     }
 }

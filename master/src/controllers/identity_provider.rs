@@ -1,4 +1,4 @@
-//! Identity providers: the client secret goes into a row of its own, encrypted as the value of a secret is.
+//! Identity providers: each client secret goes into a row of its own, encrypted as the value of a secret is.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use meros_master_secrets::Secrets;
 use meros_master_term::objects::row_of;
 use meros_objects::kinds::identity_provider::{IdentityProvider, ProviderStatus};
 use meros_objects::{Kind, Object, Spec};
+use meros_proto::cluster_version::Gate;
 use serde::Deserialize as _;
 use serde_json::json;
 
@@ -27,7 +28,8 @@ impl Controller for IdentityProviders {
 
     fn prepare_put<'a>(&'a self, new: &mut Object) -> Later<'a, Option<Completion<'a>>> {
         let mut spec: IdentityProvider = new.spec().expect("the spec was validated");
-        let (secret, name) = (spec.client_secret.take(), new.key.name.clone());
+        let secrets = [spec.client_secret.take(), spec.device_client_secret.take()];
+        let name = new.key.name.clone();
         new.spec = json!(spec);
         Box::pin(async move {
             let old = self.0.objects().read(|it| it.table.spec::<IdentityProvider>("", &name));
@@ -35,11 +37,11 @@ impl Controller for IdentityProviders {
             if old.is_none_or(|old| !is_same_client(&old, &spec)) {
                 sso::check_provider(&spec).await.map_err(ObjectError::Invalid)?;
             }
-            if secret.as_ref().is_some_and(|it| !it.is_empty()) {
+            if secrets.iter().flatten().any(|it| !it.is_empty()) {
                 self.0.prepare_key().await?;
             }
             let complete: Completion<'_> =
-                Box::new(move |it, new| self.complete(it, new, &spec, secret.as_deref()));
+                Box::new(move |it, new| self.complete(it, new, &spec, &secrets));
             Ok(Some(complete))
         })
     }
@@ -53,7 +55,8 @@ impl Controller for IdentityProviders {
     }
 
     fn remove(&self, transaction: &mut Transaction<'_>, old: &Object) -> Result<(), ObjectError> {
-        if let Some(id) = status_of(old).client_secret_id {
+        let status = status_of(old);
+        for id in status.client_secret_id.into_iter().chain(status.device_client_secret_id) {
             transaction.remove_row(row_of(&old.key, &id));
         }
         Ok(())
@@ -66,23 +69,35 @@ impl IdentityProviders {
         transaction: &mut Transaction<'_>,
         new: &mut Object,
         spec: &IdentityProvider,
-        secret: Option<&str>,
+        [secret, device_secret]: &[Option<String>; 2],
     ) -> Result<(), ObjectError> {
+        if spec.trust_emails || spec.device_client_id.is_some() {
+            let allowed = transaction.table.cluster_version().require(Gate::ProviderOptions);
+            allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))?;
+        }
         let random = || uuid::Uuid::new_v4().simple().to_string();
         let (old, mut status) = (transaction.table.get(&new.key), status_of(new));
         if old.is_none_or(|old| old.spec != new.spec) {
             status.epoch = random();
         }
         // Otherwise a change of the issuer would reveal the secret.
-        let is_kept = secret.is_none()
-            && old.and_then(|it| it.spec()).is_some_and(|old| is_same_client(&old, spec));
-        if let Some(id) = status.client_secret_id.take_if(|_| !is_kept) {
-            transaction.remove_row(row_of(&new.key, &id));
-        }
-        if let Some(secret) = secret.filter(|it| !it.is_empty()) {
-            let row = row_of(&new.key, status.client_secret_id.insert(random()));
-            let sealed = self.0.seal(transaction.table, &row, secret.as_bytes())?;
-            transaction.put_row(row, sealed);
+        let same = old
+            .and_then(|it| it.spec::<IdentityProvider>())
+            .filter(|old| is_same_client(old, spec));
+        let has_same_device_client =
+            same.as_ref().is_some_and(|old| old.device_client_id == spec.device_client_id);
+        for (secret, id, may_stay) in [
+            (secret, &mut status.client_secret_id, same.is_some()),
+            (device_secret, &mut status.device_client_secret_id, has_same_device_client),
+        ] {
+            if let Some(id) = id.take_if(|_| secret.is_some() || !may_stay) {
+                transaction.remove_row(row_of(&new.key, &id));
+            }
+            if let Some(secret) = secret.as_ref().filter(|it| !it.is_empty()) {
+                let row = row_of(&new.key, id.insert(random()));
+                let sealed = self.0.seal(transaction.table, &row, secret.as_bytes())?;
+                transaction.put_row(row, sealed);
+            }
         }
         new.status = json!(status);
         Ok(())

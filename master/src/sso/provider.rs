@@ -30,6 +30,8 @@ const KEYS_MAX: usize = 100;
 const CACHED: Duration = Duration::from_secs(600);
 /// The least time between two fetches of them.
 const FETCH_PAUSE: Duration = Duration::from_secs(1);
+/// Before `VERIFIER:CODE` in the device code that a user gets, so that any master can redeem it.
+const WITH_VERIFIER: &str = "meros-pkce:";
 
 pub(super) struct Provider {
     pub(super) spec: IdentityProvider,
@@ -46,9 +48,24 @@ struct Published {
     token: Url,
     userinfo: Option<Url>,
     device: Option<Url>,
-    /// Whether it takes the client secret only in the form.
-    wants_secret_in_form: bool,
+    takes_secret_in_form: bool,
+    takes_secret_in_header: bool,
     keys: Vec<Value>,
+}
+
+/// The cluster as one of the provider's clients.
+#[derive(Clone, Copy)]
+struct Credential<'a> {
+    id: &'a str,
+    secret: Option<&'a str>,
+}
+
+/// Where a request has a client's secret.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SecretIn {
+    Form,
+    Header,
+    HeaderWithIdInForm,
 }
 
 /// What a user brings back from the provider.
@@ -107,26 +124,42 @@ impl Provider {
     }
 
     /// Begins the device flow (RFC 8628), and returns what its user needs.
-    pub(super) async fn device_code(&self) -> Result<Value, SignInError> {
+    ///
+    /// Providers don't publish what this request needs, so the next variant follows a refusal. The form is first,
+    /// since Dex ignores the header and fails only after the user has confirmed.
+    pub(super) async fn device_code(&self, verifier: &str) -> Result<Value, SignInError> {
         let published = self.published(None).await?;
         let none = || SignInError::Invalid("The identity provider has no device flow".to_owned());
         let (url, scope) = (published.device.as_ref().ok_or_else(none)?, self.scope());
-        let form = vec![("client_id", &*self.spec.client_id), ("scope", &scope)];
-        let answer = self.post(&published, url, form).await?;
-        let names = ["verification_uri_complete", "verification_uri", "verification_url"];
-        let url = names.iter().find_map(|name| answer[name].as_str());
-        let codes = answer["device_code"].as_str().zip(answer["user_code"].as_str());
-        let (url, (device_code, user_code)) = url.zip(codes).ok_or_else(|| refusal(&answer))?;
-        Ok(json!(DeviceCodes {
-            url: url.to_owned(),
-            user_code: user_code.to_owned(),
-            device_code: device_code.to_owned(),
-            interval_seconds: answer["interval"].as_u64().unwrap_or(5)
-        }))
+        let (client, challenge) = (self.device_credential(), hashed(verifier));
+        let places: &[SecretIn] = match client.secret {
+            None => &[SecretIn::Form],
+            Some(_) if published.takes_secret_in_form => {
+                &[SecretIn::Form, SecretIn::HeaderWithIdInForm, SecretIn::Header]
+            }
+            Some(_) => &[SecretIn::HeaderWithIdInForm, SecretIn::Header],
+        };
+        let mut refused = Value::Null;
+        for has_challenge in [false, true] {
+            let mut form = vec![("scope", &*scope)];
+            if has_challenge {
+                form.extend([("code_challenge", &*challenge), ("code_challenge_method", "S256")]);
+            }
+            for place in places {
+                let answer = self.post(url, client, *place, form.clone()).await?;
+                if let Some(codes) = device_codes(&answer, has_challenge.then_some(verifier)) {
+                    return Ok(json!(codes));
+                }
+                if refused.is_null() || refused["error"] == "invalid_client" {
+                    refused = answer;
+                }
+            }
+        }
+        Err(refusal(&refused))
     }
 
     pub(super) async fn redeem(&self, grant: Grant<'_>) -> Result<Redeemed, SignInError> {
-        let (form, nonce) = match grant {
+        let (client, form, nonce) = match grant {
             Grant::Code { code, verifier, redirect_uri } => {
                 let form = vec![
                     ("grant_type", "authorization_code"),
@@ -134,15 +167,24 @@ impl Provider {
                     ("code_verifier", verifier),
                     ("redirect_uri", redirect_uri),
                 ];
-                (form, Some(nonce_of(verifier)))
+                (self.credential(), form, Some(nonce_of(verifier)))
             }
             Grant::Device(code) => {
                 let kind = "urn:ietf:params:oauth:grant-type:device_code";
-                (vec![("grant_type", kind), ("device_code", code)], None)
+                let mut form = vec![("grant_type", kind)];
+                match code.strip_prefix(WITH_VERIFIER).and_then(|it| it.split_once(':')) {
+                    Some((verifier, code)) => {
+                        form.extend([("device_code", code), ("code_verifier", verifier)]);
+                    }
+                    None => form.push(("device_code", code)),
+                }
+                (self.device_credential(), form, None)
             }
         };
         let published = self.published(None).await?;
-        let answer = self.post(&published, &published.token, form).await?;
+        let takes_only_form = published.takes_secret_in_form && !published.takes_secret_in_header;
+        let place = if takes_only_form { SecretIn::Form } else { SecretIn::Header };
+        let answer = self.post(&published.token, client, place, form).await?;
         let token = match (answer["id_token"].as_str(), answer["error"].as_str()) {
             (Some(token), None) => token,
             (_, Some(error @ ("authorization_pending" | "slow_down"))) if nonce.is_none() => {
@@ -150,7 +192,8 @@ impl Provider {
             }
             _ => return Err(refusal(&answer)),
         };
-        let mut claims = Claims(vec![self.verify(token, nonce.as_deref(), &published).await?]);
+        let mut claims =
+            Claims(vec![self.verify(token, client.id, nonce.as_deref(), &published).await?]);
         if !claims.are_complete(&self.spec)
             && let Some((url, access)) =
                 published.userinfo.as_ref().zip(answer["access_token"].as_str())
@@ -169,12 +212,12 @@ impl Provider {
     async fn verify(
         &self,
         token: &str,
+        client_id: &str,
         nonce: Option<&str>,
         known: &Published,
     ) -> Result<Value, SignInError> {
-        let (issuer, client_id) = (&*self.spec.issuer, &*self.spec.client_id);
         let now = Clock::start().now().wall.as_secs_f64();
-        let expected = Expected { issuer, client_id, nonce, now };
+        let expected = Expected { issuer: &self.spec.issuer, client_id, nonce, now };
         let mut verified = id_token::verify(token, &known.keys, &expected);
         if verified == Err(Fault::Signature) {
             let current = self.published(Some(Instant::now())).await?;
@@ -220,7 +263,8 @@ impl Provider {
             token: required("token_endpoint")?,
             userinfo: optional("userinfo_endpoint")?,
             device: optional("device_authorization_endpoint")?,
-            wants_secret_in_form: takes("client_secret_post") && !takes("client_secret_basic"),
+            takes_secret_in_form: takes("client_secret_post"),
+            takes_secret_in_header: takes("client_secret_basic"),
             keys: keys.ok_or(format!("it has no list of up to {KEYS_MAX} keys"))?.clone(),
         })
     }
@@ -234,21 +278,22 @@ impl Provider {
 
     /// Sends a form as the client. The answer may be a refusal.
     async fn post<'a>(
-        &'a self,
-        published: &Published,
+        &self,
         url: &Url,
+        Credential { id, secret }: Credential<'a>,
+        place: SecretIn,
         mut form: Vec<(&'a str, &'a str)>,
     ) -> Result<Value, SignInError> {
-        let (id, mut request) = (&*self.spec.client_id, self.client.post(url.clone()));
-        match self.spec.client_secret.as_deref() {
-            Some(secret) if !published.wants_secret_in_form => {
+        let mut request = self.client.post(url.clone());
+        match secret {
+            Some(secret) if place != SecretIn::Form => {
                 // RFC 6749 2.3.1.
                 let encoded =
                     |it: &str| String::from_iter(form_urlencoded::byte_serialize(it.as_bytes()));
                 request = request.basic_auth(encoded(id), Some(encoded(secret)));
+                form.extend((place == SecretIn::HeaderWithIdInForm).then_some(("client_id", id)));
             }
             secret => {
-                form.retain(|it| it.0 != "client_id");
                 form.push(("client_id", id));
                 form.extend(secret.map(|it| ("client_secret", it)));
             }
@@ -260,6 +305,17 @@ impl Provider {
                 Err(SignInError::Provider(format!("{url} answers {status}")))
             }
             (_, body) => Ok(body),
+        }
+    }
+
+    fn credential(&self) -> Credential<'_> {
+        Credential { id: &self.spec.client_id, secret: self.spec.client_secret.as_deref() }
+    }
+
+    fn device_credential(&self) -> Credential<'_> {
+        match &self.spec.device_client_id {
+            Some(id) => Credential { id, secret: self.spec.device_client_secret.as_deref() },
+            None => self.credential(),
         }
     }
 
@@ -282,6 +338,17 @@ async fn read(request: RequestBuilder, url: &Url) -> Result<(StatusCode, Value),
     }
     let body = serde_json::from_slice(&body).ok().filter(Value::is_object);
     Ok((status, body.ok_or_else(|| format!("{url} answers {status} without JSON"))?))
+}
+
+fn device_codes(answer: &Value, verifier: Option<&str>) -> Option<DeviceCodes> {
+    let urls = ["verification_uri_complete", "verification_uri", "verification_url"];
+    let prefix = verifier.map(|it| format!("{WITH_VERIFIER}{it}:")).unwrap_or_default();
+    Some(DeviceCodes {
+        url: urls.iter().find_map(|name| answer[name].as_str())?.to_owned(),
+        user_code: answer["user_code"].as_str()?.to_owned(),
+        device_code: prefix + answer["device_code"].as_str()?,
+        interval_seconds: answer["interval"].as_u64().unwrap_or(5),
+    })
 }
 
 fn refusal(answer: &Value) -> SignInError {

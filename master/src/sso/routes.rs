@@ -185,7 +185,7 @@ impl SignOn {
         let Order { provider: name, redirect_uri, code, verifier, device_code, .. } = order;
         let (status, provider) = self.provider(name).await?;
         let grant = match route {
-            Route::Device => return Ok(json_answer(&provider.device_code().await?)),
+            Route::Device => return Ok(json_answer(&provider.device_code(&random()).await?)),
             Route::Authorize if !redirect_uri.is_empty() => {
                 let (state, verifier) = (random(), random());
                 let url = provider.authorization_url(redirect_uri, &state, &verifier).await?;
@@ -231,9 +231,13 @@ impl SignOn {
         if let Some(known) = lock(&self.providers).get(name).filter(|it| it.0 == status) {
             return Ok(known.clone());
         }
-        if let Some(id) = &status.client_secret_id {
-            let secret = self.secrets.read(&key, id).await?;
-            spec.client_secret = Some(String::from_utf8_lossy(&secret).into_owned());
+        for (id, secret) in [
+            (&status.client_secret_id, &mut spec.client_secret),
+            (&status.device_client_secret_id, &mut spec.device_client_secret),
+        ] {
+            let Some(id) = id else { continue };
+            *secret =
+                Some(String::from_utf8_lossy(&self.secrets.read(&key, id).await?).into_owned());
         }
         let new = (status, Arc::new(Provider::new(spec).await.map_err(SignInError::Provider)?));
         let mut providers = lock(&self.providers);

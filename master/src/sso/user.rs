@@ -6,6 +6,8 @@ use serde_json::Value;
 use super::SignInError;
 
 const USER_BYTES_MAX: usize = 255;
+const UNVERIFIED: &str = "the provider hasn't verified the email address; if users can't choose theirs, an \
+                          administrator can add --trust-emails to `meros auth set-provider`";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct User {
@@ -23,7 +25,8 @@ impl Claims {
         let mut named =
             [&spec.user_claim, &spec.groups_claim].into_iter().chain(spec.required_claims.keys());
         let needs_email = spec.user_claim == "email" || !spec.domains.is_empty();
-        named.all(|it| self.get(it).is_some()) && (!needs_email || self.verified_email().is_some())
+        named.all(|it| self.get(it).is_some())
+            && (!needs_email || self.verified_email(spec).is_some())
     }
 
     pub(super) fn user(
@@ -34,9 +37,9 @@ impl Claims {
         let claim = &spec.user_claim;
         let name = match self.get(claim).and_then(Value::as_str) {
             // Many providers let users enter any address.
-            Some(_) if claim == "email" => self.verified_email().ok_or_else(|| {
-                SignInError::Unproven("the provider hasn't verified the email address".to_owned())
-            })?,
+            Some(_) if claim == "email" => self
+                .verified_email(spec)
+                .ok_or_else(|| SignInError::Unproven(UNVERIFIED.to_owned()))?,
             name => name.unwrap_or_default(),
         };
         if !(1..=USER_BYTES_MAX).contains(&name.len()) {
@@ -53,10 +56,16 @@ impl Claims {
     }
 
     fn check(&self, spec: &IdentityProvider) -> Result<(), String> {
-        let domain = self.verified_email().and_then(|it| Some(it.rsplit_once('@')?.1));
+        let domain = self.verified_email(spec).and_then(|it| Some(it.rsplit_once('@')?.1));
         let is_own = |allowed: &String| domain.is_some_and(|it| it.eq_ignore_ascii_case(allowed));
         if !spec.domains.is_empty() && !spec.domains.iter().any(is_own) {
-            return Err("this needs a verified email address in another domain".to_owned());
+            let is_unverified = domain.is_none() && self.get("email").is_some();
+            let why = if is_unverified {
+                UNVERIFIED
+            } else {
+                "this needs a verified email address in another domain"
+            };
+            return Err(why.to_owned());
         }
         let mut required = spec.required_claims.iter();
         match required.find(|(name, value)| !self.texts(name).any(|it| it == **value)) {
@@ -84,9 +93,10 @@ impl Claims {
         })
     }
 
-    fn verified_email(&self) -> Option<&str> {
-        let is_verified =
-            |it: &&Value| it["email_verified"] == true || it["email_verified"] == "true";
+    fn verified_email(&self, spec: &IdentityProvider) -> Option<&str> {
+        let is_verified = |it: &&Value| {
+            spec.trust_emails || it["email_verified"] == true || it["email_verified"] == "true"
+        };
         self.0.iter().filter(is_verified).find_map(|it| it["email"].as_str())
     }
 }
@@ -115,6 +125,12 @@ mod tests {
             (json!({}), json!([{"email": "ann@a.example"}]), "hasn't verified"),
             (json!({}), json!([{"email": "bob@a.example"}, ann]), "corp:ann@a.example corp:x"),
             (json!({}), json!([{"email": "a@b"}, {"email_verified": true}]), "hasn't verified"),
+            (json!({"trustEmails": true, "domains": ["b"]}), json!([{"email": "a@b"}]), "corp:a@b"),
+            (
+                json!({"trustEmails": true, "domains": ["c"]}),
+                json!([{"email": "a@b"}]),
+                "another domain",
+            ),
             (json!({}), json!([{}]), "no claim 'email'"),
             (json!({"domains": ["A.example"]}), json!([ann]), "corp:ann@a.example"),
             (json!({"domains": ["example"]}), json!([ann]), "in another domain"),

@@ -28,6 +28,12 @@ pub struct Flags {
     /// A file with the client secret, or - for standard input. Without it, the same client keeps its secret
     #[arg(long, value_name = "FILE")]
     client_secret_file: Option<PathBuf>,
+    /// Another client for `meros login --device`
+    #[arg(long, value_name = "ID")]
+    device_client_id: Option<String>,
+    /// A file with that client's secret, if it has one
+    #[arg(long, value_name = "FILE", requires = "device_client_id")]
+    device_client_secret_file: Option<PathBuf>,
     /// Certificates in PEM that may sign the provider's, beside those of the masters' hosts
     #[arg(long, value_name = "FILE")]
     authority: Option<PathBuf>,
@@ -40,6 +46,9 @@ pub struct Flags {
     /// The claim with a user's groups
     #[arg(long, value_name = "CLAIM", default_value = "groups")]
     groups_claim: String,
+    /// Take its email addresses as verified. Only for a provider at which users can't choose theirs
+    #[arg(long)]
+    trust_emails: bool,
     /// Admit only users with a verified email address in this domain. Can be repeated
     #[arg(long = "domain", value_name = "DOMAIN")]
     domains: Vec<String>,
@@ -59,10 +68,13 @@ pub(crate) async fn set(flags: Flags) -> Result<(), Failure> {
         issuer: flags.issuer,
         client_id: flags.client_id,
         client_secret: flags.client_secret_file.as_deref().map(read).transpose()?,
+        device_client_id: flags.device_client_id,
+        device_client_secret: flags.device_client_secret_file.as_deref().map(read).transpose()?,
         authority: flags.authority.as_deref().map(read).transpose()?,
         scopes: flags.scopes,
         user_claim: flags.user_claim,
         groups_claim: flags.groups_claim,
+        trust_emails: flags.trust_emails,
         domains: flags.domains,
         required_claims: Default::default(),
         session_seconds: flags.session.as_secs(),

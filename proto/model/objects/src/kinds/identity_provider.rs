@@ -24,6 +24,12 @@ pub struct IdentityProvider {
     /// Only in a PUT, since it is stored apart. An empty one removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_secret: Option<String>,
+    /// Replaces the client in the device flow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub device_client_id: Option<String>,
+    /// As `client_secret`, for that client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub device_client_secret: Option<String>,
     /// Certificates in PEM that may sign the provider's, beside those of the masters' hosts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authority: Option<String>,
@@ -33,6 +39,9 @@ pub struct IdentityProvider {
     pub user_claim: String,
     /// The claim with a user's groups.
     pub groups_claim: String,
+    /// Whether all its email addresses count as verified.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub trust_emails: bool,
     /// If there are any, a user needs a verified email address in one of them.
     pub domains: Vec<String>,
     /// Claims that must have or include a value.
@@ -50,6 +59,9 @@ pub struct ProviderStatus {
     /// Names the row with the client secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_secret_id: Option<String>,
+    /// The same for the client of the device flow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub device_client_secret_id: Option<String>,
 }
 
 impl Default for IdentityProvider {
@@ -58,10 +70,13 @@ impl Default for IdentityProvider {
             issuer: String::new(),
             client_id: String::new(),
             client_secret: None,
+            device_client_id: None,
+            device_client_secret: None,
             authority: None,
             scopes: vec!["email".into(), "profile".into()],
             user_claim: "email".into(),
             groups_claim: "groups".into(),
+            trust_emails: false,
             domains: Vec::new(),
             required_claims: BTreeMap::new(),
             session_seconds: SESSION_SECONDS_DEFAULT,
@@ -83,6 +98,12 @@ impl Spec for IdentityProvider {
         check_texts("issuer", [&self.issuer])?;
         check_texts("clientId", [&self.client_id])?;
         check_texts("clientSecret", self.client_secret.iter().filter(|it| !it.is_empty()))?;
+        check_texts("deviceClientId", &self.device_client_id)?;
+        let device_secret = self.device_client_secret.as_ref().filter(|it| !it.is_empty());
+        check_texts("deviceClientSecret", device_secret)?;
+        if device_secret.is_some() && self.device_client_id.is_none() {
+            return Err("deviceClientSecret: it needs deviceClientId".to_owned());
+        }
         check_texts("scopes", &self.scopes)?;
         check_texts("userClaim", [&self.user_claim])?;
         check_texts("groupsClaim", [&self.groups_claim])?;
@@ -155,5 +176,22 @@ mod tests {
             assert!(check(field, value).is_err_and(|why| why.starts_with(field)), "{field}");
         }
         assert!(check_name("meros").is_err() && check_name("a:b").is_err());
+    }
+
+    #[test]
+    fn the_stored_options_of_0_4_0_are_read_whole() {
+        let sample = include_str!("../../../../../tests/formats/0.4.0/identity-provider.json");
+        let stored: serde_json::Value = serde_json::from_str(sample).unwrap();
+        assert_eq!(json!(IdentityProvider::deserialize(&stored["spec"]).unwrap()), stored["spec"]);
+        assert_eq!(
+            json!(ProviderStatus::deserialize(&stored["status"]).unwrap()),
+            stored["status"]
+        );
+    }
+
+    #[test]
+    fn a_provider_without_them_has_no_field_that_0_3_0_refuses() {
+        let stored = json!(IdentityProvider::default()).to_string();
+        assert!(!stored.contains("trust") && !stored.contains("device"), "{stored}");
     }
 }
