@@ -100,6 +100,9 @@ pub(super) struct Options {
     /// A file with the token for Vault
     #[arg(long, value_name = "FILE", requires = "vault_address", value_parser = absolute, help_heading = SERVERS)]
     pub(super) vault_token_file: Option<String>,
+    /// Certificates in PEM that may sign Vault's
+    #[arg(long, value_name = "FILE", value_parser = absolute, help_heading = SERVERS)]
+    pub(super) vault_authority: Option<String>,
     /// Where Vault's KV v2 engine is mounted [default: secret]
     #[arg(long, value_name = "PATH", help_heading = SERVERS)]
     pub(super) vault_mount: Option<String>,
@@ -127,7 +130,9 @@ pub(super) struct Options {
 impl Options {
     /// The files that the master has to read.
     pub(super) fn files(&self) -> impl Iterator<Item = &String> {
-        [&self.tls_certificate, &self.tls_key, &self.vault_token_file].into_iter().flatten()
+        [&self.tls_certificate, &self.tls_key, &self.vault_token_file, &self.vault_authority]
+            .into_iter()
+            .flatten()
     }
 }
 

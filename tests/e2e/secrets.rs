@@ -365,8 +365,18 @@ async fn secrets_come_from_the_namespaces_folder_in_vault() {
     let home = Home::new();
     // Vault doesn't say which port it got for 0. No other test uses this address.
     let free = SocketAddr::from(([127, 0, 82, 1], home.ports.next()));
-    let listen = format!("-dev-listen-address={free}");
-    let line = ["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token", &listen];
+    let secure = SocketAddr::from(([127, 0, 82, 2], free.port()));
+    let own = rcgen::generate_simple_self_signed([secure.ip().to_string()]).expect("a certificate");
+    let pem = |label: &str, der: &[u8]| {
+        format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
+    };
+    let authority = home.write("vault.pem", pem("CERTIFICATE", own.cert.der()));
+    let key = home.write("vault.key", pem("PRIVATE KEY", &own.signing_key.serialize_der()));
+    let listener = json!({"address": secure, "tls_cert_file": authority, "tls_key_file": key});
+    let config = home.write("vault.json", json!({"listener": [{"tcp": listener}]}).to_string());
+    let (listen, config) = (format!("-dev-listen-address={free}"), format!("-config={config}"));
+    let line =
+        ["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token", &listen, &config];
     let mut vault = Process::start_program(&home, program.as_ref(), &line);
     vault.says("Root Token: ").await;
     for (path, data) in [
@@ -388,12 +398,14 @@ async fn secrets_come_from_the_namespaces_folder_in_vault() {
         })
         .await;
     }
-    let (address, token) = (format!("http://{free}"), home.write("token", "root\n"));
+    let (address, token) = (format!("https://{secure}"), home.write("token", "root\n"));
     let line = [
         "--work-dir",
         &home.join("master"),
         "--vault-address",
         &address,
+        "--vault-authority",
+        &authority,
         "--vault-token-file",
         &token,
     ];

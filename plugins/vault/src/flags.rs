@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use meros_plugin_api::secret_resolver::SecretResolver;
+use meros_runtime::client::outside;
+use meros_runtime::text_file;
 use reqwest::Url;
 
 use crate::resolver::Vault;
@@ -20,6 +22,10 @@ pub struct Flags {
     /// A file with the token for Vault. It is read for each request.
     #[arg(long, env = "MEROS_VAULT_TOKEN_FILE", value_name = "FILE", requires = "vault_address")]
     vault_token_file: Option<PathBuf>,
+
+    /// Certificates in PEM that may sign Vault's, beside those of this host.
+    #[arg(long, env = "MEROS_VAULT_AUTHORITY", value_name = "FILE", requires = "vault_address")]
+    vault_authority: Option<PathBuf>,
 
     /// Where the KV v2 engine is mounted.
     #[arg(long, env = "MEROS_VAULT_MOUNT", value_name = "PATH", default_value = "secret")]
@@ -43,7 +49,14 @@ impl Flags {
         };
         let address = server(address).map_err(|why| format!("--vault-address: {why}"))?;
         let (mount, prefix) = (self.vault_mount.clone(), self.vault_prefix.clone());
-        Ok(Some(Arc::new(Vault::new(address, token_file, mount, prefix)?)))
+        let read = |file: &PathBuf| {
+            let pem = text_file::read(file).map_err(|error| error.to_string());
+            let found = pem.and_then(|pem| outside::certificates(&pem));
+            found.map_err(|why| format!("--vault-authority {}: {why}", file.display()))
+        };
+        let authorities = self.vault_authority.as_ref().map(read).transpose()?;
+        let client = outside::also_trusting(authorities.unwrap_or_default());
+        Ok(Some(Arc::new(Vault::new(address, token_file, mount, prefix, client)?)))
     }
 }
 

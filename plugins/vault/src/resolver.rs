@@ -6,10 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_plugin_api::container_runtime::BoxFuture;
 use meros_plugin_api::secret_resolver::{Lookup, ResolveError, SecretResolver};
-use meros_runtime::client::outside;
 use meros_runtime::tls::connect::root_cause;
 use reqwest::header::HeaderValue;
-use reqwest::{Client, StatusCode, Url};
+use reqwest::{Client, ClientBuilder, StatusCode, Url};
 use serde_json::Value;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,11 +30,9 @@ impl Vault {
         token_file: PathBuf,
         mount: String,
         prefix: String,
+        client: ClientBuilder,
     ) -> Result<Self, String> {
-        let client = outside::builder(meros_runtime::tls::public::client_config())
-            .no_proxy()
-            .timeout(ANSWER_TIMEOUT)
-            .build();
+        let client = client.no_proxy().timeout(ANSWER_TIMEOUT).build();
         Ok(Self {
             address,
             token_file,

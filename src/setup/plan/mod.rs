@@ -18,8 +18,8 @@ use super::role::{Role, Settings};
 use super::users::TASK_USER;
 
 /// Beside those of master and agent, so that 8080 is free for apps.
-const MARATHON_PORT: u16 = 5052;
-const BATCH_PORT: u16 = 5053;
+pub(super) const MARATHON_PORT: u16 = 5052;
+pub(super) const BATCH_PORT: u16 = 5053;
 /// A century: the scheduler API has no value for "never".
 const FAILOVER_TIMEOUT_SECS: u64 = 100 * 365 * 24 * 3_600;
 
@@ -317,6 +317,7 @@ fn given(options: &Options, role: Role) -> Result<Vec<(String, String)>, Failure
                 ("PLAIN_ADDRESS", options.plain_address.map(|it| it.to_string())),
                 ("VAULT_ADDRESS", options.vault_address.clone()),
                 ("VAULT_TOKEN_FILE", options.vault_token_file.clone()),
+                ("VAULT_AUTHORITY", options.vault_authority.clone()),
                 ("VAULT_MOUNT", options.vault_mount.clone()),
                 ("VAULT_PREFIX", options.vault_prefix.clone()),
             ],

@@ -18,11 +18,21 @@ pub fn builder(tls: ClientConfig) -> ClientBuilder {
 /// # Errors
 /// The field has no certificate.
 pub async fn trusting(authority: Option<&str>) -> Result<ClientBuilder, String> {
-    let pem = authority.unwrap_or_default();
-    let own = Vec::from_iter(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
-    if own.is_empty() && authority.is_some() {
-        return Err("authority: it has no certificate in PEM".to_owned());
-    }
-    let trust = tokio::task::spawn_blocking(|| Trust::of_host(own)).await;
-    Ok(builder(trust.map_err(|it| it.to_string())?.into_builder().with_no_client_auth()))
+    let own = authority.map(certificates).transpose().map_err(|why| format!("authority: {why}"))?;
+    let building = tokio::task::spawn_blocking(|| also_trusting(own.unwrap_or_default()));
+    building.await.map_err(|it| it.to_string())
+}
+
+/// A [`builder`] that trusts the host's authorities, and `own`. Blocks.
+pub fn also_trusting(own: Vec<CertificateDer<'static>>) -> ClientBuilder {
+    builder(Trust::of_host(own).into_builder().with_no_client_auth())
+}
+
+/// The certificates in a text.
+///
+/// # Errors
+/// There is none.
+pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let all = Vec::from_iter(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
+    if all.is_empty() { Err("it has no certificate in PEM".to_owned()) } else { Ok(all) }
 }
