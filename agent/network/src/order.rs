@@ -44,6 +44,12 @@ pub const TUNNELLED: u32 = 0x0040;
 /// Connection mark: a host has relayed it through the tunnel, with its own address as the source. Both hosts set it.
 pub const RELAYED: u32 = 0x0020;
 
+/// Holds the number that was drawn for a connection's first packet, since nft 1.0.2 can't draw one within a key.
+/// Unlike a mark, it selects no route.
+pub const SLOT: &str = "meta priority";
+/// Its type in the key of a map.
+pub const SLOT_TYPE: &str = "classid";
+
 /// The TTL with which members' packets leave the cluster network. Hosts begin with 64, 128 or 255.
 pub const MEMBER_TTL: u8 = 160;
 /// What it can be on arrival.

@@ -53,7 +53,10 @@ impl Nat {
             Ipv4Addr::UNSPECIFIED => "fib daddr type local".to_owned(),
             address => format!("ip daddr {address}"),
         };
-        let forward = format!("{local} dnat ip to meta l4proto . th dport map @ports");
+        // nft 0.9.8 needs the protocols, and `addr . port`.
+        let forward = format!(
+            "{local} meta l4proto {{ tcp, udp }} dnat ip addr . port to meta l4proto . th dport map @ports"
+        );
         let arriving = format!("ip daddr != 127.0.0.0/8 {forward}");
         let incoming = repeated_nat_chain("incoming", "prerouting", HOST_PORTS, &arriving);
         let own = repeated_nat_chain("own", "output", HOST_PORTS, &forward);

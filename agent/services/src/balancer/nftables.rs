@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ipnet::Ipv4Net;
 use meros_agent_network::order::{
-    BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC, UNSERVED, repeated_nat_chain,
+    BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC, SLOT, UNSERVED, repeated_nat_chain,
 };
 use meros_agent_network::{
     Opening, Table, Unanswered, for_containers, forget_udp_flows, release_forwarding, run_nft,
@@ -244,7 +244,7 @@ impl Nftables {
         };
         let key = key_of(chain);
         format!(
-            "add rule {} {chain} dnat ip to {key} . {draw} offset {first_slot} map @{chain}_slots\n",
+            "add rule {} {chain} {SLOT} set {draw} offset {first_slot} dnat ip to {key} . {SLOT} map @{chain}_slots\n",
             self.table
         )
     }
@@ -261,7 +261,7 @@ impl Nftables {
             let key = key_of(&chain);
             sets += &format!(
                 "set {chain} {{ typeof {key}; }}
-                map {chain}_slots {{ typeof {key} . numgen random mod 2 : ip daddr . {protocol} dport; }}
+                map {chain}_slots {{ typeof {key} . {SLOT} : ip daddr . {protocol} dport; }}
                 chain {chain} {{ }}\n"
             );
             if chain.starts_with("ports") {

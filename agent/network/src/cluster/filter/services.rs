@@ -13,7 +13,7 @@ use super::script::{Entry, Item, commands, element};
 use super::skeleton::FORWARD_CHAIN;
 use crate::cluster::ledger::Ledger;
 use crate::cluster::{LINKS, TABLE};
-use crate::order::{SERVICE_ADDRESSES, UNSERVED, repeated_nat_chain};
+use crate::order::{SERVICE_ADDRESSES, SLOT, SLOT_TYPE, UNSERVED, repeated_nat_chain};
 
 /// Each address with its service's id as a comment. Only the next agent reads it.
 const IDS: &str = "service_ids";
@@ -103,7 +103,7 @@ impl ServiceTable {
             "table {TABLE} {{
                 set {IDS} {{ type ipv4_addr; }}
                 map services {{ type ipv4_addr : verdict; }}
-                map backends {{ typeof ip daddr . numgen random mod 2 : ip daddr; }}
+                map backends {{ type ipv4_addr . {SLOT_TYPE} : ipv4_addr; }}
                 {to_services}
                 chain {FORWARD_CHAIN} {{
                     {}
@@ -164,8 +164,9 @@ fn dispatch(Backend { service, id, .. }: Backend, lists: &[Vec<Ipv4Addr>; 2]) ->
     let used = lists.iter().map(Vec::len).zip(FIRST_SLOTS).rfind(|(count, _)| *count > 0);
     let Some((count, first)) = used else { return Vec::new() };
     let chain = format!("draw_{count}_from_{first}");
-    let rule =
-        format!("dnat ip to ip daddr . numgen random mod {count} offset {first} map @backends");
+    let rule = format!(
+        "{SLOT} set numgen random mod {count} offset {first} dnat ip to ip daddr . {SLOT} map @backends"
+    );
     vec![
         element("services", service, format!("goto {chain}")),
         element(IDS, format!("{service} comment \"{id}\""), ""),
