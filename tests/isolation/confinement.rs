@@ -308,3 +308,20 @@ async fn the_common_options_work_in_user_namespaces_too() {
         host.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_remapped_app_may_lock_its_memory_and_learns_why_a_high_user_fails() {
+    let Some(mut host) = Host::start(&["--userns-remap=200000"]).await else { return };
+    let refusal = host.run(&docker("busybox", &["user=1000660000"]), "true").await;
+    assert_contains(&refusal, "id 1000660000, and --userns-remap has only 0 to 65535");
+    if shell("ulimit -l unlimited 2>&1 || true").is_empty() {
+        host.framework("marathon").await;
+        let container = docker("busybox", &["ulimit=memlock=-1"]);
+        let app = json!({"id": "db", "user": "nobody", "cmd": "sleep 999", "cpus": 0.1, "container": container});
+        host.cli(&format!("meros apply -f {}", host.home.write("db.json", app.to_string()))).await;
+        assert_contains(&host.cli("meros exec db -- sh -c 'ulimit -l'").await, "unlimited");
+    } else {
+        eprintln!("skipped: needs CAP_SYS_RESOURCE");
+    }
+    host.stop().await;
+}

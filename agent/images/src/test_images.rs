@@ -100,6 +100,14 @@ pub(crate) fn is_root() -> bool {
 impl TestStore {
     /// Its directory replaces Docker Hub, unless `change` sets something else.
     pub(crate) fn new(overlay: bool, change: impl FnOnce(&mut Settings)) -> Self {
+        Self::with_offset(overlay, 0, change)
+    }
+
+    pub(crate) fn with_offset(
+        overlay: bool,
+        offset: u32,
+        change: impl FnOnce(&mut Settings),
+    ) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let mut settings = Settings {
             default_source: Some(Source::Directory(directory.path().to_owned())),
@@ -109,7 +117,7 @@ impl TestStore {
         };
         change(&mut settings);
         let format =
-            LayerFormat { overlay, id_offset: is_root().then_some(0), subordinate_ids: None };
+            LayerFormat { overlay, id_offset: is_root().then_some(offset), subordinate_ids: None };
         let store = Store::open(directory.path(), settings, format).expect("it is ours");
         Self { store, directory }
     }

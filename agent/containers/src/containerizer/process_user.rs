@@ -115,7 +115,15 @@ impl Users {
         let is_privileged = spec.user.as_deref().is_none_or(|name| name == ROOT);
         if let Some(image) = image.filter(|_| is_privileged || id_offset.is_some()) {
             let name = name_in_image(spec, request, image, of_command);
-            return Ok(ProcessUser { is_privileged, id_offset, ..of_image(image.user(name)?) });
+            let user = image.user(name)?;
+            let highest = user.uid.max(user.gid);
+            if id_offset.is_some() && highest > u32::from(u16::MAX) {
+                return Err(format!(
+                    "the container's user has the id {highest}, and --userns-remap has only 0 to 65535: \
+                     name another one with --user"
+                ));
+            }
+            return Ok(ProcessUser { is_privileged, id_offset, ..of_image(user) });
         }
         if request.user.is_some() {
             return Err(refusal(RootOption::User, spec));

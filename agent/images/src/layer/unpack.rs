@@ -27,6 +27,8 @@ const DEPTH_MAX: usize = 128;
 const ENTRY_BYTES: u64 = 4096;
 /// The ids of a user namespace.
 const MAPPED_IDS: u32 = 65_536;
+/// Owns the files whose owners a user namespace lacks.
+const NOBODY: u32 = 65_534;
 
 /// How layers are stored, which depends on how the host can mount them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -257,7 +259,7 @@ impl<'a> Unpacker<'a> {
         let mapped = valid.filter(|id| *id < MAPPED_IDS);
         let shifted = match self.format.id_offset {
             Some(0) => valid,
-            Some(offset) => mapped.and_then(|id| id.checked_add(offset)),
+            Some(offset) => valid.and_then(|_| mapped.unwrap_or(NOBODY).checked_add(offset)),
             None => return Ok(self.format.subordinate_ids.and(mapped)),
         };
         shifted.map(Some).ok_or_else(|| io::Error::other(format!("its owner {id} is out of range")))

@@ -7,7 +7,8 @@ use rustix::process::{Resource, getrlimit};
 
 use super::isolator::{Container, Isolator, Plan};
 
-/// Only a task of root may exceed the agent's hard limits.
+/// Only a task of root may exceed the agent's hard limits. Outside namespaces any task may lock more memory and open
+/// more files, since its memory limit bounds both.
 #[derive(Debug)]
 pub(super) struct Rlimits;
 
@@ -29,9 +30,15 @@ impl Isolator for Rlimits {
                     ));
                 }
             };
+            let is_bounded = matches!(resource, Resource::Memlock | Resource::Nofile);
+            let may_exceed =
+                container.user.is_privileged || (is_bounded && !container.spec.is_confined);
             match getrlimit(resource).maximum {
-                Some(most) if !container.user.is_privileged && hard > most => {
-                    Err(format!("{name} exceeds the agent's limit of {most}"))
+                Some(most) if !may_exceed && hard > most => {
+                    let setting = name.replace("RLMT_", "Limit");
+                    Err(format!(
+                        "{name} exceeds the agent's limit of {most}: ask for less, or raise {setting} of meros-agent.service"
+                    ))
                 }
                 _ => Ok(SetupStep::Rlimit { resource: resource as u32, soft, hard }),
             }

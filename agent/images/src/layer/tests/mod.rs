@@ -221,3 +221,14 @@ async fn users_are_found_through_links_and_not_below_deletions() {
     let image = store.load(&[accounts().symlink("etc", "nix/store")]).await.expect("a valid image");
     assert_eq!(["logs", "12", "x"].map(|it| image.group(it).ok()), [Some(9), Some(12), None]);
 }
+
+#[tokio::test]
+async fn an_owner_beyond_the_remapped_ids_becomes_nobody() {
+    if !is_root() {
+        return eprintln!("skipped: needs root");
+    }
+    let store = TestStore::with_offset(false, 200_000, |_| {});
+    let image = store.load(&[new().pax(&["uid=197609", "gid=7"]).file("f", "x")]).await.unwrap();
+    let file = copy_of(&image).path().join("f").metadata().unwrap();
+    assert_eq!((file.uid(), file.gid()), (265_534, 200_007));
+}
