@@ -126,7 +126,7 @@ struct AgentLine {
     flags: access::Guarded<meros_agent::Flags, access::AgentFlags>,
     #[command(flatten)]
     docker: meros_docker::Flags,
-    /// Adds the attribute `node.role`, for Swarm's constraints. `meros init` and `join` set it
+    /// Adds the attribute `node.role`, for Swarm's constraints, and keeps the agent's id through any reboot. `meros init` and `join` set it
     #[arg(long, env = "MEROS_NODE_ROLE", value_name = "ROLE", value_parser = ["manager", "worker"])]
     node_role: Option<String>,
     #[command(flatten)]

@@ -81,6 +81,8 @@ pub(crate) async fn agent(
     ready: oneshot::Sender<meros_agent::Bound>,
 ) -> Result<(), String> {
     if let Some(role) = node_role {
+        // Only this tells the hosts of `init` and `join` of all releases from others.
+        config.keeps_id_after_reboot = true;
         let mut all = config.attributes.to_protos();
         all.retain(|it| it.name() != "node.role");
         all.extend(

@@ -69,6 +69,8 @@ pub struct Config {
     pub default_role: Role,
     /// What may have changed about an agent that keeps its id.
     pub reconfiguration: ReconfigurationPolicy,
+    /// Whether anything may have changed after a reboot.
+    pub keeps_id_after_reboot: bool,
     /// What is done with the tasks of an earlier agent.
     pub recover: Recover,
     /// How long tasks are kept alive without an agent.
@@ -185,6 +187,7 @@ impl TryFrom<Flags> for Config {
             default_role: Role::parse(&flags.default_role)
                 .map_err(|error| bad("default-role", error))?,
             reconfiguration: flags.reconfiguration_policy,
+            keeps_id_after_reboot: false,
             recover: flags.recover,
             recovery_timeout: span("recovery-timeout", &flags.recovery_timeout)?,
             on_shutdown: OnShutdown::Keep,

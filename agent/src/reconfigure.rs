@@ -3,8 +3,8 @@
 //!
 //! Tasks were placed by what the agent said of itself: one that comes back with less, or elsewhere,
 //! makes a lie of that. So how it described itself is kept beside its log, and a start that doesn't
-//! fit is refused with what to do about it. After a reboot nothing runs any more: then the host just
-//! joins as a new agent.
+//! fit is refused with what to do about it. After a reboot nothing runs any more: then a host of
+//! `meros init` or `join` keeps its id, and any other joins as a new agent, as in Mesos.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,8 +19,9 @@ use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::durable::Durable;
 use meros_runtime::whole_file;
-use tracing::warn;
+use tracing::{info, warn};
 
+use crate::config::Config;
 use crate::error::RunError;
 use crate::log::AgentLog;
 
@@ -126,14 +127,14 @@ fn comparable(attribute: &Attribute) -> String {
 /// # Errors
 /// [`RunError::Changed`], or the disk's.
 pub(crate) fn admit(
-    policy: ReconfigurationPolicy,
+    config: &Config,
     file: &Path,
     host: &Host,
     log: &mut AgentLog,
     records: &mut Vec<Record>,
 ) -> Result<(), RunError> {
     let info = host.info(None);
-    if let Some(objection) = objection(policy, file, &info, records) {
+    if let Some(objection) = objection(config.reconfiguration, file, &info, records) {
         let last_boot = records.iter().rev().find_map(|record| match record {
             Record::Booted(boot_id) => Some(boot_id),
             _ => None,
@@ -141,9 +142,13 @@ pub(crate) fn admit(
         if last_boot.is_none_or(|boot_id| *boot_id == host.boot_id) {
             return Err(RunError::Changed(objection));
         }
-        warn!("the host was rebooted and changed: it joins as a new agent; {objection}");
-        log.commit(vec![Record::Left]).map_err(RunError::Write)?;
-        records.push(Record::Left);
+        if config.keeps_id_after_reboot {
+            info!("the host was rebooted and changed, and keeps its id; {objection}");
+        } else {
+            warn!("the host was rebooted and changed: it joins as a new agent; {objection}");
+            log.commit(vec![Record::Left]).map_err(RunError::Write)?;
+            records.push(Record::Left);
+        }
     }
     remember(file, &info).map_err(RunError::Write)
 }

@@ -150,7 +150,7 @@ pub(super) fn open_log(
     let described = work_dir.file(work_dir::DESCRIPTION);
     // To end what another agent left, this one needn't be like it.
     if !config.cleans_up() {
-        reconfigure::admit(config.reconfiguration, &described, host, &mut log, &mut records)?;
+        reconfigure::admit(config, &described, host, &mut log, &mut records)?;
     }
     log.assign_ports(config.resolver.private_ports(), &records);
     Ok((log, records))

@@ -50,6 +50,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         domain: None,
         default_role: Role::star(),
         reconfiguration: Default::default(),
+        keeps_id_after_reboot: false,
         recover: Default::default(),
         recovery_timeout: Duration::from_secs(5),
         on_shutdown: OnShutdown::Keep,
