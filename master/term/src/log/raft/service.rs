@@ -104,7 +104,7 @@ impl RaftLink for RaftService {
 }
 
 impl RaftService {
-    /// Adds a new member, in the place of `damaged` if there is one.
+    /// Adds a new member, in the place of `damaged` if there is one, or of a silent one with its address.
     async fn admit(
         &self,
         JoinRequest { hello, group, member, knows }: JoinRequest,
@@ -140,7 +140,19 @@ impl RaftService {
         // The successor is added first, so that a removed master can't return in this way.
         match (find(member.id), damaged.map(find)) {
             (Some(_), None | Some(None)) => {}
-            (None, None) => self.change(Kind::Learner, member).await?,
+            (None, None) => match known.all.iter().find(|it| it.member.address == member.address) {
+                None => self.change(Kind::Learner, member).await?,
+                Some(old) if old.is_active || old.member.id == known.me => {
+                    return Err(Status::unavailable(format!(
+                        "another master answers at {}",
+                        member.address
+                    )));
+                }
+                Some(old) => {
+                    self.change(Kind::Removed, old.member.clone()).await?;
+                    return Err(under_way());
+                }
+            },
             (None, Some(None)) => return Err(Status::failed_precondition("it is no member")),
             // The request may come from a copy of its disk.
             (_, Some(Some(old))) if old.is_active || old.member.id == known.me => {
@@ -162,7 +174,7 @@ impl RaftService {
         let address = member.address.clone();
         match self.registry.change(Change { kind: kind.into(), member: Some(member) }).await {
             Ok(()) if kind == Kind::Removed => {
-                warn!(address, "a master with a damaged log is replaced");
+                warn!(address, "a master with a damaged or lost log is replaced");
             }
             Ok(()) => info!(address, "a new master joins"),
             Err(RequestError::Invalid(why)) => return Err(Status::failed_precondition(why)),
