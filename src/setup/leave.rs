@@ -124,8 +124,8 @@ async fn withdraw(
 
 async fn check_others(admin: &Admin, masters: &Masters) -> Result<(), Failure> {
     let own = host::settings(Role::Master)?.master_address().to_string();
-    let is_other = |it: &&Master| it.votes() && it.address != own;
-    if !masters.masters.iter().any(|it| is_other(&it)) {
+    let is_other = |it: &Master| it.votes() && it.address != own;
+    if !masters.masters.iter().any(is_other) {
         let what =
             "this is the last server: leaving deletes the cluster with all apps, jobs and secrets";
         return Err(
@@ -134,12 +134,9 @@ async fn check_others(admin: &Admin, masters: &Masters) -> Result<(), Failure> {
     }
     // A new leader hasn't heard from all of them yet, so one look proves no silence.
     let have_majority = async || {
-        let masters = admin.masters().await?.masters;
-        let (up, silent): (Vec<_>, Vec<_>) =
-            masters.iter().filter(is_other).partition(|it| it.active);
-        let names = Vec::from_iter(silent.iter().map(|it| &*it.address)).join(" and ");
+        let names = admin.masters().await?.missed_without(&own).join(" and ");
         require(
-            up.len() > silent.len(),
+            names.is_empty(),
             &format!("the other servers would have no majority without {names}"),
         )
     };

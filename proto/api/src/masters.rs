@@ -116,6 +116,16 @@ impl Master {
 }
 
 impl Masters {
+    /// The addresses of the silent voters, if the others would be no majority without the master at `address`.
+    pub fn missed_without(&self, address: &str) -> Vec<&str> {
+        let others = self.masters.iter().filter(|it| it.votes() && it.address != address);
+        let (up, silent): (Vec<_>, Vec<_>) = others.partition(|it| it.active);
+        match up.len() > silent.len() {
+            true => Vec::new(),
+            false => silent.into_iter().map(|it| &*it.address).collect(),
+        }
+    }
+
     pub fn at(&self, address: SocketAddr) -> Option<&Master> {
         self.masters.iter().find(|it| it.address == address.to_string())
     }

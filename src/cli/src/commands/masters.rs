@@ -1,6 +1,6 @@
 //! `meros master VERB`: lists the masters, and changes the members and the leader.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RenewedAuthority, TokenOrder};
@@ -16,6 +16,11 @@ use meros_objects::Spec;
 use meros_objects::kinds::pause::Pause;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
+
+/// A new leader has heard from all running masters by then.
+const SILENCE: Duration = Duration::from_secs(3);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Subcommands of `meros master` for a running cluster.
 #[derive(Debug, Subcommand)]
@@ -67,6 +72,7 @@ pub(crate) struct Which {
 
 /// Runs a subcommand.
 pub(crate) async fn run(order: Order) -> Result<(), Failure> {
+    let removes = matches!(order, Order::Remove(_));
     let (path, which, done) = match order {
         Order::List(listing) => return list(listing).await,
         Order::Remove(which) => ("remove", which, "is removed: stop it, it takes no part any more"),
@@ -90,10 +96,51 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         names_of,
         confirmation,
     )?;
-    let (path, body) = (format!("/masters/{path}"), json!(MemberOrder { master: found.id }));
+    if removes && found.active {
+        check_majority(&master, &found).await?;
+    }
+    let (path, body) =
+        (format!("/masters/{path}"), json!(MemberOrder { master: found.id.clone() }));
     master.call(Method::POST, &path, Some(&body)).await?;
+    if removes {
+        wait_until_removed(&master, &found).await?;
+    }
     outln!("master {} {done}", found.address);
     Ok(())
+}
+
+async fn check_majority(api: &Api, leaving: &Master) -> Result<(), Failure> {
+    let latest = Instant::now() + SILENCE;
+    loop {
+        let missed =
+            api.get::<Masters>("/masters").await?.missed_without(&leaving.address).join(" and ");
+        if missed.is_empty() {
+            return Ok(());
+        }
+        if Instant::now() >= latest {
+            return Err(Failure::new(format!(
+                "the other masters would have no majority without {missed}"
+            ))
+            .hint("start what is down, or remove that first"));
+        }
+        tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
+    }
+}
+
+/// The state store's group follows the registry's, and may need the removed master's vote for that.
+async fn wait_until_removed(api: &Api, removed: &Master) -> Result<(), Failure> {
+    let is_done = |all: Masters| {
+        all.masters.iter().all(|it| it.id != removed.id) && !all.leaving.contains(&removed.id)
+    };
+    let waiting = async {
+        while !api.get("/masters").await.is_ok_and(is_done) {
+            tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(REMOVAL_TIMEOUT, waiting).await.map_err(|_| {
+        Failure::new(format!("the removal of master {} isn't complete", removed.address))
+            .hint("keep it running until `meros master list` no longer shows it")
+    })
 }
 
 async fn resume(cluster: &Cluster) -> Result<(), Failure> {
@@ -188,7 +235,7 @@ async fn list(listing: Listing) -> Result<(), Failure> {
         return Ok(());
     }
     let mut table = Table::new(&["MASTER", "ROLE", "STATE", "BEHIND", "ID", "VERSION"]);
-    let all = master.get::<Masters>("/masters").await?.masters;
+    let Masters { masters: all, leaving, .. } = master.get("/masters").await?;
     let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
     let asked = all.iter().map(|one| Api::master(&format!("{scheme}{}", one.address)));
     let releases = meros_cli_shared::client::api::releases(asked.collect()).await;
@@ -197,5 +244,8 @@ async fn list(listing: Listing) -> Result<(), Failure> {
         table.row(vec![address, role, state.to_owned(), lag.to_string(), id, release]);
     }
     table.print("there are no masters");
+    for id in leaving {
+        outln!("master {id} is being removed: the state store still counts its vote");
+    }
     Ok(())
 }
