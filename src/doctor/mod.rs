@@ -6,12 +6,16 @@ mod clock;
 mod cluster_network;
 mod cni;
 mod containers;
+mod firewalls;
 mod network;
 mod ports;
 
 use std::process::{Command, ExitCode};
 
 use meros_cli::{EXIT_FAILED, fail, outln};
+
+use crate::setup::Ports;
+pub(crate) use firewalls::advice as firewall_advice;
 
 const APPARMOR_PROFILE: &str = include_str!("../packaging/apparmor/meros");
 
@@ -53,14 +57,15 @@ pub(crate) fn run(flags: &Flags) -> ExitCode {
         };
     }
     let docker = containers::docker();
+    let own = Ports::of_host();
     let checks = [
         ("cgroups", containers::cgroups()),
         ("namespaces", containers::namespaces(docker.is_usable)),
         ("docker", vec![docker.finding]),
         ("nftables", network::nftables()),
-        ("firewall", network::firewalls()),
+        ("firewall", firewalls::check(&own)),
         ("networks", cluster_network::check(flags.master.as_deref())),
-        ("ports", ports::check(&flags.port)),
+        ("ports", ports::check(&own, &flags.port)),
         ("cni", cni::check(&flags.cni)),
         ("clock", vec![clock::check()]),
     ];

@@ -1,33 +1,34 @@
 //! Checks that the roles' ports are free, and that the kernel doesn't use those of tasks for outgoing connections.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
 
 use super::Finding;
+use crate::setup::Ports;
 
-const ROLES: [(u16, &str); 4] = [
-    (5050, "the master"),
-    (5051, "the agent"),
-    (8080, "Marathon"),
-    (meros_batch::PORT, "the batch framework"),
-];
-/// An agent's default.
-const OFFERED: RangeInclusive<u16> = 31_000..=32_000;
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
-pub(super) fn check(further: &[u16]) -> Vec<Finding> {
+pub(super) fn check(own: &Ports, further: &[u16]) -> Vec<Finding> {
     let error_of = |port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).err();
-    let of_roles = ROLES.into_iter().filter_map(|(port, role)| {
-        let error = error_of(port).filter(|_| !is_used_by_meros(port))?;
+    let of_roles = own.of_roles.iter().filter_map(|(port, role)| {
+let error = error_of(*port).filter(|_| !is_used_by_meros(*port))?;
         Some(Finding::Problem(format!(
             "{role} can't listen on port {port} ({error}): stop the program that `ss -ltnp` shows, or set --port"
         )))
     });
+    let of_gateway = own.of_gateway.iter().filter_map(|port| {
+        error_of(*port)
+            .filter(|it| it.kind() == ErrorKind::AddrInUse && !is_used_by_meros(*port))?;
+        Some(Finding::Warning(format!(
+            "a gateway can serve no route on port {port}: stop the program that `ss -ltnp` shows"
+        )))
+    });
     let of_apps = further.iter().filter_map(|port| {
-        let cause = match OFFERED.contains(port) {
+        let cause = match own.of_tasks.iter().any(|it| it.contains(port)) {
             true => {
                 "agents offer it to frameworks, unless --resources names other ports".to_owned()
             }
@@ -38,22 +39,27 @@ pub(super) fn check(further: &[u16]) -> Vec<Finding> {
         )))
     });
     let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
-    let mut findings = Vec::from_iter(of_roles.chain(of_apps).chain(overlap(&range)));
+    let mut findings = Vec::from_iter(
+        of_roles.chain(of_gateway).chain(of_apps).chain(overlap(&range, &own.of_tasks)),
+    );
     if findings.is_empty() {
-        findings.push(Finding::Fine("no other program has 4400, 5050, 5051 or 8080".to_owned()));
+        let all = Vec::from_iter(own.of_roles.iter().map(|it| it.0.to_string()));
+        findings.push(Finding::Fine(format!("no other program has {}", all.join(", "))));
     }
     findings
 }
 
-fn overlap(range: &str) -> Option<Finding> {
+fn overlap(range: &str, offered: &[RangeInclusive<u16>]) -> Option<Finding> {
     let mut ends = range.split_whitespace().map(str::parse::<u16>);
     let (first, last) = (ends.next()?.ok()?, ends.next()?.ok()?);
-    (first <= *OFFERED.end() && last >= *OFFERED.start()).then(|| {
-        Finding::Warning(format!(
-            "outgoing connections use the ports {first}-{last}, and may take one that a task is given: run `sudo \
-             sysctl net.ipv4.ip_local_port_range='32768 60999'`"
-        ))
-    })
+    let shared = offered.iter().filter(|it| first <= *it.end() && last >= *it.start());
+    let remedy = match *shared.map(RangeInclusive::end).max()? < 32_768 {
+        true => "run `sudo sysctl net.ipv4.ip_local_port_range='32768 60999'`",
+        false => "name other ports in --resources",
+    };
+    Some(Finding::Warning(format!(
+        "outgoing connections use the ports {first}-{last}, and may take one that a task is given: {remedy}"
+    )))
 }
 
 /// Of another user's process, only the owner is visible and not the sockets.

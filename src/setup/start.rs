@@ -24,10 +24,12 @@ use super::flags::{Init, Join, Options};
 use super::host::{self, Mark, at};
 use super::plan::networks::{self, Abilities, POOL};
 use super::plan::{self, Found, Request};
+use super::ports::Ports;
 use super::role::{self, Role, Settings};
 use super::services::{Services, require};
 use super::supervisor::Supervisor;
 use super::{contexts, gateway, systemd, users};
+use crate::doctor;
 
 /// One run of either command.
 struct Start<'a> {
@@ -177,6 +179,7 @@ impl Start<'_> {
             restore(backup, &master.work_dir(Role::Master))?;
         }
         host::store(&all)?;
+        warnings.extend(doctor::firewall_advice(&Ports::of_host()));
         warnings.iter().for_each(|warning| errln!("warning: {warning}"));
         if matches!(self.services, Services::Systemd) {
             systemd::prepare(&host::roles())?;

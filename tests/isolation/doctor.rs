@@ -44,7 +44,7 @@ async fn each_fault_is_named_with_its_remedy() {
         ("", "", "problem ports port 8000 can't be published"),
         ("", "", "sysctl net.ipv4.ip_local_port_range="),
         ("", "", "doesn't answer (Connection refused"),
-        ("", "", "nft insert rule inet own pass iifname"),
+        ("", "", "nft 'insert rule inet own pass iifname"),
         ("PATH=/nonexistent", "", "install the package nftables"),
         (AS_NOBODY, "", "join the group docker"),
         (AS_NOBODY, "", "usermod --add-subuids"),

@@ -54,6 +54,7 @@ async fn containers_work_behind_firewalls_that_start_later() {
     let containers = site.deploy().await;
     site.start_firewalls().await;
     site.check(&containers).await;
+    site.follow_doctor();
     site.stop().await;
 }
 
@@ -97,6 +98,26 @@ impl Site {
             if state == "running" { Ok(()) } else { Err(state) }
         })
         .await;
+    }
+
+    fn follow_doctor(&self) {
+        for host in &self.lan.hosts {
+            let run =
+                |line: &str| host.shell(&format!("export DBUS_SYSTEM_BUS_ADDRESS={BUS}; {line}"));
+            let doctor =
+                format!("{} doctor | grep ' firewall  ' || true", env!("CARGO_BIN_EXE_meros"));
+            let listener = host.run(|| TcpListener::bind((host.address, 5053))).unwrap();
+            let address = listener.local_addr().unwrap();
+            let connects = |limit| {
+                self.lan.strangers[0].run(|| TcpStream::connect_timeout(&address, limit)).is_ok()
+            };
+            assert!(!connects(Duration::from_millis(700)));
+            let advice = run(&doctor);
+            run(advice.split('`').nth(1).expect(&advice));
+            assert!(connects(Duration::from_secs(30)), "{advice}");
+            let afterwards = run(&doctor);
+            assert!(afterwards.starts_with("ok"), "{afterwards}");
+        }
     }
 
     fn firewall_cmd(&self, arguments: &str) -> String {

@@ -5,6 +5,8 @@
 use std::path::PathBuf;
 
 use meros_agent_network::Survey;
+use meros_agent_network::order::SLOT;
+pub use meros_agent_network::{DEFAULT_TUNNEL_PORT, forwarded_packets, incoming_packets};
 
 use crate::containerizer::{Cgroups, ContainerizerConfig, Privileges};
 
@@ -36,6 +38,19 @@ pub fn nftables() -> std::io::Result<()> {
     meros_agent_network::run_nft(&["--check"], &format!("table ip meros-probe {{ {chain}; }}\n"))
 }
 
+/// The same for the rules that balance connections, which need the most of `nft`.
+fn balancing() -> Result<(), String> {
+    let key = format!("ip daddr . tcp dport . {SLOT}");
+    let script = format!(
+        "table ip meros-probe {{
+            map slots {{ typeof {key} : ip daddr . tcp dport; }}
+            chain probe {{ {SLOT} set numgen random mod 2 dnat ip to {key} map @slots; }}
+        }}\n"
+    );
+    meros_agent_network::run_nft(&["--check"], &script)
+        .map_err(|error| format!("nftables 1.0.2 or later, on a kernel with nft_numgen ({error})"))
+}
+
 /// Whether an agent could have `--cluster-network`.
 ///
 /// # Errors
@@ -44,7 +59,8 @@ pub fn cluster_network() -> Result<(), String> {
     if Privileges::get() != Privileges::Root {
         return Err("they need root, and the right to create namespaces".to_owned());
     }
-    nftables().map_err(|error| format!("they need the package nftables ({error})"))
+    nftables().map_err(|error| format!("they need the package nftables ({error})"))?;
+    balancing().map_err(|missing| format!("they need {missing}"))
 }
 
 /// Names the WireGuard that an agent would use.

@@ -15,6 +15,7 @@ mod cluster;
 mod conntrack;
 pub mod devices;
 mod firewall;
+mod foreign_chains;
 mod forwarding;
 mod hairpin;
 mod netlink;
@@ -28,6 +29,7 @@ pub use cluster::{Backend, ClusterNetwork, Config, DEFAULT_TUNNEL_PORT, ServiceT
 pub use cluster::{IsPrivate, Links, Survey, find_wireguard};
 pub use conntrack::guard_conntrack;
 pub use firewall::Opening;
+pub use foreign_chains::{forwarded_packets, incoming_packets};
 pub use forwarding::{for_containers, guard_forwarding, release_forwarding, turn_forwarding_on};
 pub use hairpin::allow_hairpin;
 pub use table_guard::{Table, TableGuard};
