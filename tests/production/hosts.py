@@ -136,6 +136,12 @@ class Host:
         for group in self._cgroups:
             remove_cgroup(group)
 
+    def reimage(self) -> None:
+        """Boots from an empty disk. The enabled services stay, as with cloud-init."""
+        self.switch_off()
+        shell(f"mkfs.ext4 -q -F -m 0 {self.folder}/disk.img")
+        self.switch_on()
+
     def cut_off(self) -> None:
         """Drops all packets at the switch. The host's link stays up."""
         self.is_reachable = False
