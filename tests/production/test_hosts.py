@@ -65,13 +65,17 @@ class Changes(Hosts):
 
     def reimage(self):
         before = {it["id"] for it in masters(self.one)}
+        self.let_lead(self.three)
         self.three.reimage()
         wait_until_ready(self.three, times=2)
         after = {it["id"] for it in masters(self.one)}
         self.assertEqual((len(after), len(after - before)), (3, 1))
-        # That takes the new server's vote in both groups.
-        self.two.switch_off()
+        # That waits for all agents that the new leader expects.
         eventually(self.one, f"{MEROS} namespace create shop || {MEROS} namespace show shop")
+        self.two.switch_off()
+        # These take the new server's vote in both groups.
+        eventually(self.one, f"{MEROS} agent label {self.one.address} rack=r2")
+        eventually(self.one, f"{MEROS} auth set-group staff cluster-viewer")
 
     def shrink(self):
         one, two, three = self.one, self.two, self.three
@@ -81,7 +85,7 @@ class Changes(Hosts):
         meros(one, f"master remove {two.address}")
         meros(one, f"master remove {three.address}")
         three.switch_off()
-        meros(one, "namespace create blog")
+        meros(one, "auth set-group operators cluster-admin")
 
 
 class Firewalls(Hosts):

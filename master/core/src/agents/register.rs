@@ -141,6 +141,7 @@ impl Master {
         if let Some(index) = self.agents.disconnected_at(&spec) {
             self.remove_agent(now, index, "a new agent registered at its address", out);
         }
+        self.expire_predecessor(now, &spec, out);
         let mut id = self.registry.new_agent_id(out);
         // An agent may have registered with an id that nobody gave it.
         while self.registry.state().holders().of(&id).is_some() {

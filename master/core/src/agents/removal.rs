@@ -5,13 +5,16 @@
 //! reconnect. After a restart, the master stops rather than mark more agents unreachable than
 //! allowed (`--recovery_agent_removal_limit`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use meros_proto::ids::AgentId;
 use meros_proto::time::{Mono, Now};
+use meros_proto::v1;
+use meros_proto::wire::{self, Encoding};
 
 use crate::arena::AgentIx;
+use crate::model::AgentSpec;
 use crate::output::Effect;
 use crate::timers::Timer;
 use crate::{Master, Out};
@@ -24,6 +27,8 @@ pub(crate) struct RemovalQueue {
     scheduled: BTreeSet<SilentAgent>,
     /// The earliest time for the next one.
     next: Mono,
+    /// The agents that were awaited when it was first needed, by `HOSTNAME:PORT`.
+    awaited: Option<BTreeMap<String, AgentId>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,6 +103,31 @@ impl Master {
         for agent in awaited {
             self.schedule_unreachable(now, SilentAgent::Recovered(agent), out);
         }
+    }
+
+    /// Stops waiting for the agent that a new one has replaced while another master led. The registry has no
+    /// addresses, and names may repeat, so this needs an agent that is named by its address, as after `meros join`.
+    pub(super) fn expire_predecessor(&mut self, now: Now, new: &AgentSpec, out: &mut Out) {
+        if !self.awaits_agents() || *new.hostname != new.ip_text() {
+            return;
+        }
+        let mut awaited =
+            self.removal_queue.awaited.take().unwrap_or_else(|| self.awaited_by_name());
+        let predecessor = awaited.remove(&format!("{}:{}", new.hostname, new.port));
+        self.removal_queue.awaited = Some(awaited);
+        if let Some(agent) = predecessor.filter(|it| self.awaits_agent(it)) {
+            self.schedule_unreachable(now, SilentAgent::Recovered(agent), out);
+        }
+    }
+
+    fn awaited_by_name(&self) -> BTreeMap<String, AgentId> {
+        let awaited =
+            self.registry.state().admitted().iter().filter(|(id, _)| self.awaits_agent(id));
+        let named = awaited.filter_map(|(id, agent)| {
+            let info: v1::AgentInfo = wire::decode(Encoding::Protobuf, &agent.info).ok()?;
+            Some((format!("{}:{}", info.hostname(), info.port()), id.clone()))
+        });
+        named.collect()
     }
 
     fn is_silent(&self, silent: &SilentAgent) -> bool {
