@@ -30,7 +30,7 @@ const PROVIDERS = {
   "Entra ID": { claims: () => groups, deviceClient: ["ID", ""] },
   Google: { claims: () => ({ ...verified, hd: "example.com" }), deviceClient: ["DEVICE_ID", "device-secret"] },
   Okta: { claims: groupsByScope, deviceClient: ["DEVICE_ID", ""] },
-  Keycloak: { claims: () => ({ ...groups, email_verified: false }), begins: (it) => it.form.code_challenge_method === "S256" },
+  Keycloak: { claims: () => ({ ...groups, ...verified }), begins: (it) => it.form.code_challenge_method === "S256" },
   Authentik: { claims: () => ({ ...groups, email_verified: false }), begins: (it) => "client_id" in it.form },
   Dex: { claims: groupsByScope, confirms: (it) => "client_secret" in it.form },
 };
