@@ -10,7 +10,8 @@ use serde_json::Value;
 use super::{Finding, is_root, output_of};
 use crate::setup::Ports;
 
-const CLOSED: &str = "may keep other hosts from the roles and tasks here";
+const CLOSED: &str = "may keep other hosts from the roles and tasks here. On a public address, limit the \
+                      following to the cluster's hosts; to admit everybody";
 
 pub(super) fn check(ports: &Ports) -> Vec<Finding> {
     if !is_root() {

@@ -15,7 +15,7 @@ const LISTEN: &str = "0A";
 pub(super) fn check(own: &Ports, further: &[u16]) -> Vec<Finding> {
     let error_of = |port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).err();
     let of_roles = own.of_roles.iter().filter_map(|(port, role)| {
-let error = error_of(*port).filter(|_| !is_used_by_meros(*port))?;
+        let error = error_of(*port).filter(|_| !is_used_by_meros(*port))?;
         Some(Finding::Problem(format!(
             "{role} can't listen on port {port} ({error}): stop the program that `ss -ltnp` shows, or set --port"
         )))
