@@ -159,3 +159,29 @@ async fn a_neighbour_reaches_only_published_ports_and_a_router_stays_one() {
     });
     assert_eq!(Vec::from_iter(forwarding), ["0", "1"], "each is as it was");
 }
+
+#[tokio::test]
+async fn settings_that_another_program_resets_are_restored_without_making_the_host_a_router() {
+    let Some(lan) = Lan::start(Plan { agents: 1, strangers: 1, ..Plan::default() }).await else {
+        return;
+    };
+    let (host, neighbour) = (&lan.hosts[0], &lan.strangers[0]);
+    let behind = host.attach(&lan.home, "eth1", "192.0.2", false);
+    let (_listener, at_behind) = listen(&behind);
+    neighbour.shell(&format!("ip route replace default via {}", host.address));
+    container(&lan, "/web", host, 8_000, None).await;
+    let task = lan.marathon.api.get("/v2/apps/web/tasks").await["tasks"][0].take();
+    let port = u16::try_from(task["ports"][0].as_u64().unwrap()).unwrap();
+    for reset in [
+        "echo 0 > ip_forward",
+        "echo 0 | tee conf/meros*/forwarding",
+        "echo 0 | tee conf/*/forwarding conf/*/route_localnet",
+    ] {
+        host.shell(&format!("cd /proc/sys/net/ipv4; {reset}"));
+        is_open(neighbour, (host.address, 8_000)).await;
+        is_open(host, (Ipv4Addr::LOCALHOST, port)).await;
+        is_closed(neighbour, at_behind);
+    }
+    is_open(host, at_behind).await;
+    lan.stop(&["overlayfs"]).await;
+}

@@ -3,8 +3,8 @@
 //! A host that forwarded before is left alone. Otherwise one nftables table, which all agents of the host
 //! share, drops what neither comes from containers, nor is an answer, nor was translated.
 //!
-//! That Meros turned forwarding on is noted in the kernel's [`NOTE`]. It lasts exactly as long as the setting,
-//! unlike a file or the table.
+//! That Meros turned forwarding on is noted in the kernel's [`NOTE`]. Like the setting, and unlike a file or the
+//! table, it lasts until the next boot.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use crate::cluster::{self, DEVICES};
 use crate::devices;
 use crate::order::{ALLOWED, FORWARDED};
+use crate::settings::{OfDevices, Wanted};
 use crate::table_guard::{Table, TableGuard};
 use crate::tools::run_nft;
 
@@ -32,21 +33,37 @@ const CNI_LINKS: [&str; 2] = ["veth", "cali"];
 const GUEST_BRIDGES: [&str; 8] =
     ["meros", "docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"];
 
-/// Call it after creating the table that needs forwarding. Writes only if it is off, since the setting is
-/// read-only in many containers.
+/// Call it after creating a table that needs forwarding. The table's guard keeps it on until the table is removed.
 ///
 /// # Errors
 /// It is off, and can't be changed or guarded.
-pub fn turn_forwarding_on() -> io::Result<()> {
+pub fn keep_forwarding(table: &Table) -> io::Result<()> {
+    keep_forwarding_with(table, Vec::new())
+}
+
+/// The same with the settings of the table's devices.
+pub(crate) fn keep_forwarding_with(table: &Table, of_devices: OfDevices) -> io::Result<()> {
+    turn_on()?;
+    let restore_host = || if is_on(FORWARDING) { Ok(()) } else { turn_on() };
+    table.settings.keep(Wanted { restore_host, of_devices })
+}
+
+/// Writes only if it is off, since the setting is read-only in many containers.
+fn turn_on() -> io::Result<()> {
     let _turn = take_turn()?;
     let (is_on, devices) = (is_on(FORWARDING), devices::all()?);
-    let forwards =
-        |(_, name): &(u32, String)| self::is_on(&format!("{DEVICE_SETTINGS}/{name}/forwarding"));
+    // Our own devices always forward.
+    let forwards = |(_, name): &(u32, String)| {
+        !name.starts_with("meros")
+            && !name.starts_with(DEVICES)
+            && self::is_on(&format!("{DEVICE_SETTINGS}/{name}/forwarding"))
+    };
     let newest = match noted() {
         None if is_on => return Ok(()),
         None if devices.iter().any(forwards) => return fs::write(FORWARDING, "1"),
-        Some(newest) if is_on => newest,
-        _ => devices.iter().map(|(index, _)| *index).max().unwrap_or(0).min(INDEX_MASK),
+        // Also if another program has turned it off: the bridges that have come since stay those of guests.
+        Some(newest) => newest,
+        None => devices.iter().map(|(index, _)| *index).max().unwrap_or(0).min(INDEX_MASK),
     };
     // An older agent may have written the one that exists.
     write_table(&devices, newest)?;

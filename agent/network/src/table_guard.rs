@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
+use crate::settings::Settings;
 use crate::{Opening, run_nft};
 
 /// The bit of `NFNLGRP_NFTABLES`.
@@ -46,6 +47,8 @@ pub struct Table {
     handle: Arc<Mutex<Option<u64>>>,
     /// What its packets need of the host's firewall.
     opening: Option<Opening>,
+    /// What they need of the kernel. Only a table with an opening has packets that are forwarded.
+    pub(crate) settings: Settings,
 }
 
 impl fmt::Display for Table {
@@ -68,7 +71,7 @@ impl TableGuard {
 
 impl Table {
     pub fn new(name: String, chain: &'static str) -> Self {
-        Self { name, chain, handle: Arc::default(), opening: None }
+        Self { name, chain, handle: Arc::default(), opening: None, settings: Settings::default() }
     }
 
     /// Its guard also restores the opening, between [`Self::open_firewall`] and [`Self::close_firewall`].
@@ -99,6 +102,7 @@ impl Table {
 
     /// Blocks. There may be none.
     pub fn remove(&self) -> bool {
+        self.settings.release();
         run_nft(&[], &format!("delete table {}\n", self.name)).is_ok()
     }
 
@@ -137,6 +141,7 @@ impl Table {
         };
         let opening = self.opening.clone();
         let tasks = [
+            opening.as_ref().and_then(|_| self.settings.clone().watch()).map(spawn),
             opening.and_then(|opening| Some(spawn(watch_firewalls(events()?, opening)))),
             events().map(|events| spawn(self.watch(events, restore))),
         ];

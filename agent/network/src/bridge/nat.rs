@@ -1,7 +1,6 @@
 //! A bridge's nftables table: masquerading, and one map of all published ports. Blocks.
 
 use std::collections::HashMap;
-use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -10,8 +9,10 @@ use meros_runtime::spawn::spawn_blocking;
 use nix::libc;
 use serde::{Deserialize, Serialize};
 
+use crate::forwarding::keep_forwarding_with;
 use crate::order::{BRIDGE_SOURCES, FORWARDED, HOST_PORTS, SOURCE_CHECK, repeated_nat_chain};
-use crate::{Opening, Table, forget_udp_flows, run_nft, turn_forwarding_on};
+use crate::settings::{FORWARDS, ROUTES_LOOPBACK};
+use crate::{Opening, Table, forget_udp_flows, run_nft};
 
 /// A protocol and a port of the host.
 type Key = (i32, u16);
@@ -93,9 +94,8 @@ impl Nat {
             published.iter().flat_map(|(address, ports)| elements(*address, ports)).collect();
         let nat = Self { table, skeleton, ports };
         nat.write()?;
-        // For ports on 127.0.0.1. The chain `guard` keeps containers from using it to reach the host's loopback.
-        fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")?;
-        turn_forwarding_on()?;
+        // The chain `guard` keeps containers from reaching the host's loopback.
+        keep_forwarding_with(&nat.table, vec![(bridge.to_owned(), &[FORWARDS, ROUTES_LOOPBACK])])?;
         Ok(nat)
     }
 

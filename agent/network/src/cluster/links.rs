@@ -13,9 +13,9 @@ use meros_runtime::sync::lock;
 use netlink_packet_route::link::LinkAttribute;
 
 use super::LINKS;
-use super::routing::{MEMBERS_TABLE, RouteCheck, secure_device, turn_on};
-use crate::devices;
+use super::routing::{MEMBERS_TABLE, OF_LINK};
 use crate::netlink::{MAIN_TABLE, Netlink, Route, hardware_address};
+use crate::{devices, settings};
 
 /// The host's end of every link has the hardware address that belongs to this one.
 const HOST_END: Ipv4Addr = Ipv4Addr::BROADCAST;
@@ -111,9 +111,7 @@ pub(super) fn complete(
     (address, device): (Ipv4Addr, u32),
     gateway: Ipv4Addr,
 ) -> io::Result<()> {
-    let name = link_name(address);
-    secure_device(&name, RouteCheck::Strict)?;
-    turn_on(&name, "route_localnet")?;
+    settings::set(&link_name(address), OF_LINK)?;
     host.set_up(device)?;
     host.add_neighbour(device, address, hardware_address(address))?;
     let route = Route::new(MEMBERS_TABLE, address.into(), device);

@@ -25,13 +25,11 @@ use super::probes::{Fault, Probes};
 use super::sweeper::Sweeper;
 use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
 use super::wireguard::{Key, find_wireguard};
-use super::{DEVICES, TABLE, TUNNELS, links, problems, records, routing};
+use super::{DEVICES, LINKS, TABLE, TUNNELS, links, problems, records, routing};
+use crate::forwarding::keep_forwarding_with;
 use crate::netlink::{Link, Netlink};
 use crate::tools::Flows;
-use crate::{
-    Opening, Table, conntrack, devices, for_containers, release_forwarding, run_nft,
-    turn_forwarding_on,
-};
+use crate::{Opening, Table, conntrack, devices, for_containers, release_forwarding, run_nft};
 
 pub const DEFAULT_TUNNEL_PORT: u16 = 51871;
 /// The pause before the next attempt to open the tunnel doubles between these.
@@ -162,7 +160,13 @@ impl ClusterNetwork {
                 return done;
             }
         }
-        turn_forwarding_on()?;
+        keep_forwarding_with(
+            &self.table,
+            vec![
+                (LINKS.to_owned(), routing::OF_LINK),
+                (TUNNELS.to_owned(), routing::of_tunnel(&layout)),
+            ],
+        )?;
         conntrack::CLOSE_WAIT.raise();
 
         let uplink = self.uplink()?;

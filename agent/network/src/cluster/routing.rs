@@ -5,8 +5,8 @@
 //! filter, members can't send through this host either.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr};
-use std::{fs, io};
 
 use ipnet::Ipv4Net;
 use netlink_packet_core::NLM_F_CREATE;
@@ -18,6 +18,7 @@ use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 use super::layout::Layout;
 use crate::netlink::{Netlink, PUT, address_message};
 use crate::order::{ALLOWED, TUNNELLED};
+use crate::settings::{FORWARDS, ROUTES_LOOPBACK, Setting};
 
 /// Routes to this host's members, and to the peers' subnets.
 pub(super) const MEMBERS_TABLE: u32 = 28_018;
@@ -30,6 +31,19 @@ pub(super) const GATEWAY_LABEL: &str = "lo:meros";
 const LOOPBACK_INDEX: u32 = 1;
 const LOOPBACK: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8);
 
+/// The filter is for IPv4 only.
+const NO_IPV6: Setting = Setting("ipv6", "disable_ipv6", 1);
+/// The device checks the route back to a packet's source.
+const STRICT: Setting = Setting("ipv4", "rp_filter", 1);
+/// For WireGuard, which checks sources itself. Relayed connections have a peer's own address, whose route is the
+/// LAN. Without the filter's mark, the pools still have no route at all.
+const LOOSE: Setting = Setting("ipv4", "rp_filter", 2);
+const WITH_MARK: Setting = Setting("ipv4", "src_valid_mark", 1);
+/// The settings of a member's link. A device gets its settings before it is up.
+pub(super) const OF_LINK: &[Setting] = &[NO_IPV6, STRICT, WITH_MARK, FORWARDS, ROUTES_LOOPBACK];
+const OF_VXLAN: &[Setting] = &[NO_IPV6, STRICT, WITH_MARK, FORWARDS];
+const OF_WIREGUARD: &[Setting] = &[NO_IPV6, LOOSE, WITH_MARK, FORWARDS];
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rule {
     priority: u32,
@@ -40,15 +54,6 @@ pub(super) struct Rule {
     is_local: bool,
     /// 0: the destination is unreachable.
     table: u32,
-}
-
-/// How a device checks the route back to a packet's source: the values of `rp_filter`.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum RouteCheck {
-    Strict = 1,
-    /// For WireGuard, which checks sources itself. Relayed connections have a peer's own address, whose route is the
-    /// LAN. Without the filter's mark, the pools still have no route at all.
-    Loose = 2,
 }
 
 /// Adds before it deletes, so that the pools are never routed like other addresses.
@@ -98,18 +103,9 @@ pub(super) fn set_gateway(netlink: &Netlink, wanted: Option<Ipv4Addr>) -> io::Re
     wanted.map_or(Ok(()), |it| netlink.change(Message::NewAddress(message(it)), PUT))
 }
 
-/// Call it before a device of ours is up. The filter is for IPv4 only.
-pub(super) fn secure_device(name: &str, check: RouteCheck) -> io::Result<()> {
-    match fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1") {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    fs::write(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"), (check as u8).to_string())?;
-    turn_on(name, "src_valid_mark")
-}
-
-pub(super) fn turn_on(device: &str, setting: &str) -> io::Result<()> {
-    fs::write(format!("/proc/sys/net/ipv4/conf/{device}/{setting}"), "1")
+/// The settings of the tunnel's device.
+pub(super) fn of_tunnel(layout: &Layout) -> &'static [Setting] {
+    if layout.is_encrypted { OF_WIREGUARD } else { OF_VXLAN }
 }
 
 fn rules(layout: &Layout) -> BTreeSet<Rule> {

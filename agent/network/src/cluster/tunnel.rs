@@ -16,10 +16,10 @@ use super::TUNNELS;
 use super::layout::Layout;
 use super::ledger::Difference;
 use super::paths::{Path, Paths, Target};
-use super::routing::{HOSTS_TABLE, MEMBERS_TABLE, RouteCheck, secure_device};
+use super::routing::{HOSTS_TABLE, MEMBERS_TABLE, of_tunnel};
 use super::wireguard::{self, Key, WireGuard};
-use crate::devices;
 use crate::netlink::{Netlink, PUT, Route, address_message, hardware_address, neighbour_message};
+use crate::{devices, settings};
 
 /// WireGuard's headers over IPv4. VXLAN needs 50, but containers keep their MTU when encryption is turned on.
 pub(super) const OVERHEAD_BYTES: u32 = 60;
@@ -73,8 +73,7 @@ impl Tunnel {
         let open = || WireGuard::open(&name, key, endpoint.port(), paths);
         let wireguard = layout.is_encrypted.then(open).transpose()?;
         let index = netlink.index(&name)?;
-        let check = if layout.is_encrypted { RouteCheck::Loose } else { RouteCheck::Strict };
-        secure_device(&name, check)?;
+        settings::set(&name, of_tunnel(layout))?;
         if layout.is_encrypted {
             netlink.change(Message::NewAddress(address_message(index, PLACEHOLDER.into())), PUT)?;
         }

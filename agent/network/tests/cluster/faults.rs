@@ -18,8 +18,10 @@ fn a_source_address_counts_only_from_its_own_link() {
     lab.add(other, "blue");
     lab.publish();
     let foreign = Ipv4Addr::new(203, 0, 113, 9);
-    for host in &lab.hosts {
-        // The filter must not need the kernel's check.
+    check(&lab.clients(near, far, 80), []);
+    for host in &mut lab.hosts {
+        // The filter must not need the kernel's check, which a running agent would restore.
+        host.network = None;
         host.namespace
             .shell("for it in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 0 > $it; done");
     }
@@ -139,6 +141,31 @@ fn traffic_stops_while_the_rules_are_flushed_and_resumes_after_each_loss() {
     for loss in ["iptables --flush FORWARD", "iptables --flush INPUT"] {
         lab.hosts[0].disturb(loss);
         until(loss, || lab.hosts[0].state() == intact);
+    }
+}
+
+#[test]
+fn kernel_settings_are_restored_after_each_reset() {
+    let Some(mut lab) = Lab::new() else { return };
+    let (member, far) = (at(0, 2), at(1, 2));
+    [member, far].into_iter().for_each(|it| _ = lab.add(it, "red"));
+    lab.publish();
+    let (host, top) = (&lab.hosts[0].namespace, "cd /proc/sys/net");
+    let read = format!(
+        "{top}; grep -s . ipv4/ip_forward ipv6/conf/mrs*/disable_ipv6 || true
+        cd ipv4/conf; grep . mrs*/forwarding mrs*/rp_filter mrs*/src_valid_mark mrs*/route_localnet"
+    );
+    let intact = host.shell(&read);
+    for reset in [
+        "echo 0 > ipv4/ip_forward",
+        "echo 1 | tee ipv4/conf/*/rp_filter",
+        "echo 2 | tee ipv4/conf/mrs*/rp_filter",
+        "[ ! -d ipv6 ] || echo 0 > ipv6/conf/all/disable_ipv6",
+        "echo 0 | tee ipv4/conf/*/src_valid_mark ipv4/conf/*/route_localnet",
+    ] {
+        host.shell(&format!("{top}; {reset}"));
+        until(reset, || host.shell(&read) == intact);
+        check([far, OUTSIDE[0]].map(|it| lab.clients(member, it, 80)).iter().flatten(), []);
     }
 }
 

@@ -15,8 +15,8 @@ use meros_agent_network::order::{
     BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC, SLOT, UNSERVED, repeated_nat_chain,
 };
 use meros_agent_network::{
-    Opening, Table, Unanswered, for_containers, forget_udp_flows, release_forwarding, run_nft,
-    turn_forwarding_on,
+    Opening, Table, Unanswered, for_containers, forget_udp_flows, keep_forwarding,
+    release_forwarding, run_nft,
 };
 use meros_runtime::spawn::spawn_blocking;
 use meros_services::routes::Protocol;
@@ -188,7 +188,7 @@ impl Nftables {
         let script = self.skeleton() + &self.changes(&all, &self.rules.keys().cloned().collect());
         match self.table.write(&script).and_then(|()| {
             self.table.open_firewall();
-            turn_forwarding_on()
+            keep_forwarding(&self.table)
         }) {
             Ok(()) => {
                 info!(table = %self.table, "the kernel balances connections");
