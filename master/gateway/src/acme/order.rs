@@ -6,7 +6,6 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use instant_acme::{
     Account, AuthorizationStatus, ChallengeHandle, ChallengeType, Error, Identifier, NewOrder,
-    OrderStatus, RetryPolicy,
 };
 use meros_link::gateway::{Certificate, Challenge};
 use meros_master_routing::orders::{Failure, Order};
@@ -16,14 +15,13 @@ use meros_objects::kinds::acme::ChallengeKind;
 use rcgen::{CertificateParams, CustomExtension, DistinguishedName, KeyPair};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::account;
 use super::client::Client;
+use super::{account, polling};
 use crate::handle::{Gateways, now};
 
 /// Longer than it takes to drop a silent gateway.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const ORDER_TIMEOUT: Duration = Duration::from_mins(10);
-const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_mins(4));
 
 pub(super) struct Issued {
     /// The chain and the key.
@@ -56,20 +54,12 @@ async fn obtain(gateways: &Gateways, account: &Account, wanted: &Order) -> Resul
     let names = [Identifier::Dns(wanted.domain.clone())];
     let mut order = account.new_order(&NewOrder::new(&names)).await?;
     answer_challenge(gateways, &mut order, wanted).await?;
-    match order.poll_ready(&POLLING).await? {
-        OrderStatus::Ready => {}
-        _ => {
-            return Err(cause_of_refusal(&mut order)
-                .await
-                .unwrap_or(other("the authority has refused the order")));
-        }
-    }
+    polling::until_ready(&mut order).await?;
     let (mut params, key) = new_key(&wanted.domain)?;
     params.distinguished_name = DistinguishedName::new();
     let request = params.serialize_request(&key).map_err(other)?;
-    order.finalize_csr(request.der()).await?;
-    let (chain, key) =
-        (order.poll_certificate(&POLLING).await?, BASE64_STANDARD.encode(key.serialize_der()));
+    let chain = polling::finalize(&mut order, request.der()).await?;
+    let key = BASE64_STANDARD.encode(key.serialize_der());
     Ok(format!("{chain}\n-----BEGIN PRIVATE KEY-----\n{key}\n-----END PRIVATE KEY-----\n"))
 }
 
@@ -119,13 +109,6 @@ fn answer_to(challenge: &ChallengeHandle<'_>, order: &Order) -> Result<Challenge
         private_key: key.serialize_der(),
     });
     Ok(Challenge { domain, certificate, ..Challenge::default() })
-}
-
-/// Only the challenge says why a validation has failed.
-async fn cause_of_refusal(order: &mut instant_acme::Order) -> Option<Error> {
-    let mut all = order.authorizations();
-    let first = all.next().await?.ok()?;
-    first.challenges.iter().find_map(|it| it.error.clone()).map(Error::Api)
 }
 
 fn new_key(domain: &str) -> Result<(CertificateParams, KeyPair), Error> {
