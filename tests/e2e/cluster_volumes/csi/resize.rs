@@ -42,7 +42,7 @@ async fn an_offline_expansion_waits_for_the_last_task_and_the_next_one_waits_for
     let Some(mut site) = Site::start(&["a"], &["-online"]).await else { return };
     site.add_agent(1, &[]).await;
     let mut scheduler = site.scheduler().await;
-    launch(&mut scheduler, "user", task("sleep 600", &disk("db")), false).await;
+    launch(&mut scheduler, "user", task("sleep 600", &(disk("db") + " size=4")), false).await;
     scheduler.status_of("TASK_RUNNING").await;
     site.meros(
         "volume resize db 8m",
@@ -59,5 +59,15 @@ async fn an_offline_expansion_waits_for_the_last_task_and_the_next_one_waits_for
     site.remove("hold-ControllerExpandVolume");
     site.did("db", "expand:8 attach:1 stage publish grow:1").await;
     site.meros("volume resize db 8m", 0, "has 8 MiB\n").await;
+    site.stop(&[]).await;
+}
+
+#[tokio::test]
+async fn a_volume_without_a_size_gets_one_gibibyte_and_not_the_drivers_default() {
+    let Some(mut site) = Site::start(&["a"], &[]).await else { return };
+    site.add_agent(1, &[]).await;
+    let mut scheduler = site.scheduler().await;
+    run(&mut scheduler, "first", task("true", &disk("db")), "TASK_FINISHED").await;
+    assert_eq!(status(site.master(), "db").await["csi"]["volume"]["bytes"], 1 << 30);
     site.stop(&[]).await;
 }

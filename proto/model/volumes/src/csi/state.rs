@@ -11,6 +11,9 @@ use super::resize::Resize;
 use super::topology::Segments;
 use crate::{Claim, Volume};
 
+/// For a volume without a size. A driver's own default may be large and costly: that of EBS is 100 GiB.
+const DEFAULT_BYTES: u64 = 1 << 30;
+
 /// A part of a volume's status, and of that of its deletion.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -39,7 +42,7 @@ pub struct State {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Request {
-    /// 0: the driver chooses.
+    /// 0, from release 0.3.0: the driver chooses.
     pub bytes: u64,
     /// That of the first agent.
     pub topology: Segments,
@@ -146,7 +149,8 @@ impl State {
             (_, None) => return Err("isn't claimed by this agent".into()),
             (Change::Creating(_) | Change::Created(_), _) if self.volume.is_some() => {}
             (Change::Creating(topology), _) => {
-                self.request.get_or_insert(Request { bytes: spec.bytes(), topology });
+                let bytes = Some(spec.bytes()).filter(|it| *it > 0).unwrap_or(DEFAULT_BYTES);
+                self.request.get_or_insert(Request { bytes, topology });
             }
             (Change::NotCreated, _) => self.request = None,
             (Change::Created(volume), _) => {
