@@ -28,6 +28,7 @@ mod registry;
 mod access;
 mod app_run;
 mod apps;
+mod backups;
 mod bad_images;
 mod cni;
 mod confinement;

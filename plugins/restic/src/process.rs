@@ -1,8 +1,8 @@
 //! One run of restic. Secrets are only in its environment, and it ends with its future or with this process.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
+use std::sync::Arc;
 use std::{env, io};
 
 use meros_objects::Spec;
@@ -28,12 +28,14 @@ const INHERITED: [&str; 8] = [
     "no_proxy",
 ];
 
+type Preparation = Arc<dyn Fn(&mut std::process::Command) + Send + Sync>;
+
 /// The program, for one repository. All errors are for the user.
 #[derive(Clone)]
 pub struct Restic {
     repository: Repository,
     cache: PathBuf,
-    wrapper: Vec<OsString>,
+    preparations: Vec<Preparation>,
 }
 
 impl Restic {
@@ -55,12 +57,15 @@ impl Restic {
             found.map_err(|error| format!("the directory {}: {error}", destination.url))?;
         }
         let cache = std::path::absolute(cache).map_err(|error| error.to_string())?;
-        Ok(Self { repository, cache, wrapper: Vec::new() })
+        Ok(Self { repository, cache, preparations: Vec::new() })
     }
 
-    /// Starts it through a program that executes its last arguments, inside of earlier ones.
-    pub fn through(mut self, wrapper: impl IntoIterator<Item: Into<OsString>>) -> Self {
-        self.wrapper.extend(wrapper.into_iter().map(Into::into));
+    /// Lets `prepare` change each of its commands, after earlier ones.
+    pub fn prepared_by(
+        mut self,
+        prepare: impl Fn(&mut std::process::Command) + Send + Sync + 'static,
+    ) -> Self {
+        self.preparations.push(Arc::new(prepare));
         self
     }
 
@@ -88,6 +93,7 @@ impl Restic {
         };
         running.await.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => "the package util-linux is missing".to_owned(),
+            io::ErrorKind::Unsupported => "a namespace's backup needs Linux 5.10".to_owned(),
             _ => format!("restic: {error}"),
         })
     }
@@ -96,10 +102,10 @@ impl Restic {
         let Repository { destination, folder } = &self.repository;
         let credentials = destination.credentials.clone().unwrap_or_default();
         // Otherwise it could outlive an agent, and complete a snapshot of a program that writes again.
-        let own = ["setpriv", "--pdeathsig=KILL", "restic", "--quiet", "--cleanup-cache"];
-        let words = [&self.wrapper[..], &own.map(OsString::from)].concat();
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).kill_on_drop(true).env_clear();
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig=KILL", "restic", "--quiet", "--cleanup-cache"]);
+        command.kill_on_drop(true).env_clear();
+        self.preparations.iter().for_each(|prepare| prepare(command.as_std_mut()));
         command.envs(INHERITED.iter().filter_map(|it| Some((it, env::var_os(it)?))));
         command.env("RESTIC_CACHE_DIR", &self.cache).env("TZ", "UTC").envs([
             ("RESTIC_REPOSITORY", format!("{}/{folder}", destination.url.trim_end_matches('/'))),

@@ -75,7 +75,8 @@ pub use flags::{Flags, ImageGcConfig};
 pub use handle::Containerizer;
 pub use isolators::subordinate_ids::in_user_namespace;
 pub use isolators::{
-    Cgroups, InitProgram, PortProxy, Privileges, default_hostname, fd_path, measure_network,
+    Cgroups, InitProgram, PortProxy, Privileges, default_hostname, fd_path, follow_no_links,
+    measure_network,
 };
 pub use layout::lay_out;
 pub use request::wish_of;

@@ -27,6 +27,7 @@ mod network;
 mod image_volumes;
 mod root_file_system;
 mod volumes;
+mod without_links;
 
 mod capabilities;
 mod seccomp;
@@ -45,3 +46,4 @@ pub(super) use network::create_namespace as create_network_namespace;
 pub use network::{PortProxy, measure as measure_network};
 pub use privileges::Privileges;
 pub(super) use stdio::{open_terminal, resize_terminal};
+pub use without_links::follow_no_links;

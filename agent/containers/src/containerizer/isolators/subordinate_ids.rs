@@ -4,8 +4,9 @@
 
 use std::ffi::CString;
 use std::io::Read;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 use std::sync::LazyLock;
@@ -43,10 +44,12 @@ impl SubordinateIds {
         FOUND.as_ref().map_err(String::as_str)
     }
 
-    /// A command that runs its further arguments as root of the namespace.
-    pub fn entering_command(&self) -> [String; 3] {
-        let user = format!("--user=/proc/{}/fd/{}", std::process::id(), self.namespace.as_raw_fd());
-        ["nsenter".to_owned(), user, "--preserve-credentials".to_owned()]
+    /// Has `command` run as root of the namespace.
+    #[expect(unsafe_code, reason = "a step between fork and exec")]
+    pub fn run_inside(&'static self, command: &mut Command) {
+        let enter = || Ok(move_into_link_name_space(self.namespace.as_fd(), None)?);
+        // SAFETY: one system call, which leaves descriptors as they are.
+        unsafe { command.pre_exec(enter) };
     }
 
     fn map() -> Result<Self, String> {

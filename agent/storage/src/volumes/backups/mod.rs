@@ -36,7 +36,7 @@ impl Volumes {
     ) -> Result<Value, String> {
         let mut restic = Restic::new(repository, &self.of_backups("cache")).await?;
         if let Some(ids) = Privileges::get().subordinate_ids() {
-            restic = restic.through(ids.entering_command());
+            restic = restic.prepared_by(move |command| ids.run_inside(command));
         }
         self.make_key().await?;
         Ok(match work {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use meros_agent_containers::containerizer::follow_no_links;
 use meros_images::owner;
 use meros_restic::{Backup, Contents, History, Outcome, Policy, Restic, Saved, Snapshot};
 use meros_runtime::spawn::spawn;
@@ -16,12 +17,6 @@ use crate::volumes::folder::Name;
 use crate::volumes::granted_namespace;
 use crate::volumes::own_use::Purpose;
 use crate::volumes::state::Volumes;
-
-/// restic opens files by their paths. A task could replace a folder by a link meanwhile, and so get the host's files
-/// into its snapshot. This script runs a command for which the kernel follows no links below `$0`.
-const WITHOUT_LINKS: &str = r#"mount --bind "$0" "$0" && mount -o remount,bind,ro,nosymfollow "$0" &&
-findmnt -no OPTIONS "$0" | grep -q nosymfollow && exec "$@"
-echo "a namespace's backup needs the mount option nosymfollow: Linux 5.10 and util-linux 2.38" >&2; exit 1"#;
 
 /// A snapshot for which everything is ready.
 struct Attempt {
@@ -68,9 +63,10 @@ impl Volumes {
         let directory = tokio::fs::canonicalize(opened.path).await.map_err(|it| it.to_string())?;
         let mut reader = restic.clone();
         if is_confined {
-            reader = reader
-                .through(["unshare", "--mount", "sh", "-c", WITHOUT_LINKS])
-                .through([&directory]);
+            // restic opens files by their paths. A task could replace a folder by a link meanwhile, and so get the
+            // host's files into its snapshot.
+            let folder = directory.clone();
+            reader = reader.prepared_by(move |command| follow_no_links(command, &folder));
         }
         let containers = match backup.before.is_empty() && backup.after.is_empty() {
             true => BTreeSet::new(),
