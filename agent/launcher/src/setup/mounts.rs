@@ -12,11 +12,11 @@ use rustix::io::{Errno, Result};
 use rustix::mount::{self, MountFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags};
 use rustix::process::{chdir, fchdir, pivot_root};
 use rustix::thread::{
-    ThreadNameSpaceType, move_into_link_name_space, move_into_thread_name_spaces,
+    self, ThreadNameSpaceType, move_into_link_name_space, move_into_thread_name_spaces,
 };
 
 use super::path_buffer::{PathBuffer, terminate};
-use super::steps::{Missing, Mount, MountSource};
+use super::steps::{Missing, Mount, MountSource, Owners};
 use crate::sys::check;
 
 /// Path, name, major and minor number.
@@ -44,6 +44,8 @@ pub(super) struct Root {
     is_image: bool,
     /// Whose permissions apply to the host's files.
     pub(super) user: Option<u32>,
+    /// Root's capabilities apply beside them.
+    pub(super) keeps_rights: bool,
 }
 
 impl Root {
@@ -52,17 +54,28 @@ impl Root {
             directory: open(CWD, path, ResolveFlags::empty())?,
             is_image: path != c"/",
             user: None,
+            keeps_rights: false,
         })
     }
 
-    pub(super) fn mount(&self, mount: &Mount, parent: Option<BorrowedFd<'_>>) -> Result<()> {
-        match self.try_mount(mount, parent) {
+    pub(super) fn mount(
+        &self,
+        mount: &Mount,
+        owners: Option<&Owners>,
+        parent: Option<BorrowedFd<'_>>,
+    ) -> Result<()> {
+        match self.try_mount(mount, owners, parent) {
             Err(Errno::NOENT) if mount.missing_target == Missing::Skip => Ok(()),
             result => result,
         }
     }
 
-    fn try_mount(&self, mount: &Mount, parent: Option<BorrowedFd<'_>>) -> Result<()> {
+    fn try_mount(
+        &self,
+        mount: &Mount,
+        owners: Option<&Owners>,
+        parent: Option<BorrowedFd<'_>>,
+    ) -> Result<()> {
         let target = |is_directory| self.target(&mount.target, is_directory, mount.missing_target);
         let tree = match &mount.source {
             // Nothing is cloned in vain.
@@ -110,6 +123,9 @@ impl Root {
                 return bind(tree, mount.read_only, |_| Ok(target));
             }
         };
+        if let Some(owners) = owners {
+            owners.adapt(&tree, mount.read_only);
+        }
         bind(tree, mount.read_only, |tree| target(is_directory(tree)?))
     }
 
@@ -198,7 +214,8 @@ impl Root {
     fn as_user<T>(&self, act: impl FnOnce() -> Result<T>) -> Result<T> {
         let Some(uid) = self.user else { return act() };
         let before = nix::unistd::setfsuid(uid.into());
-        let result = act();
+        let result = if self.keeps_rights { regain_capabilities() } else { Ok(()) };
+        let result = result.and_then(|()| act());
         nix::unistd::setfsuid(before);
         result
     }
@@ -252,12 +269,18 @@ pub(super) fn open(directory: BorrowedFd<'_>, path: &CStr, rules: ResolveFlags) 
     fs::openat2(directory, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), rules)
 }
 
+/// A change of the user for files drops those that concern files.
+fn regain_capabilities() -> Result<()> {
+    let sets = thread::capabilities(None)?;
+    thread::set_capabilities(None, thread::CapabilitySets { effective: sets.permitted, ..sets })
+}
+
 fn mount_new(target: OwnedFd, kind: &CStr, flags: MountFlags, options: &CStr) -> Result<()> {
     fchdir(target)?;
     mount::mount(kind, c".", kind, flags, options)
 }
 
-fn clone_tree(source: impl AsFd) -> Result<OwnedFd> {
+pub(super) fn clone_tree(source: impl AsFd) -> Result<OwnedFd> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_RECURSIVE
@@ -289,10 +312,13 @@ fn attach(tree: &OwnedFd, target: OwnedFd) -> Result<()> {
     mount::move_mount(tree, c"", target, c"", flags)
 }
 
-#[expect(unsafe_code, reason = "mount_setattr(2) has no safe wrapper among our dependencies")]
 fn make_read_only(tree: &OwnedFd, flags: i32) -> Result<()> {
-    // `struct mount_attr` that sets MOUNT_ATTR_RDONLY.
-    let attributes: [u64; 4] = [1, 0, 0, 0];
+    set_attributes(tree, flags, [libc::MOUNT_ATTR_RDONLY, 0, 0, 0])
+}
+
+/// `attributes` is a `struct mount_attr`.
+#[expect(unsafe_code, reason = "mount_setattr(2) has no safe wrapper among our dependencies")]
+pub(super) fn set_attributes(tree: &OwnedFd, flags: i32, attributes: [u64; 4]) -> Result<()> {
     // SAFETY: the kernel reads the string, and the array within the given size.
     let result = unsafe {
         libc::syscall(

@@ -12,7 +12,7 @@ use rustix::process::{chdir, fchdir};
 use rustix::thread::{self, CapabilitySet, move_into_link_name_space};
 
 use super::mounts::{self, Root};
-use super::steps::{CapabilitySets, Instruction, Missing, SetupStep};
+use super::steps::{CapabilitySets, Instruction, Missing, Mount, Owners, SetupStep};
 use crate::sys::check;
 
 /// What a child carries from one step to the next.
@@ -63,11 +63,11 @@ impl<'a> Child<'a> {
             SetupStep::SelectRoot(path) => Root::open(path).map(|root| self.root = Some(root)),
             SetupStep::PopulateDev => self.root()?.populate_dev(),
             SetupStep::LimitAccess { uid } => self.root().map(|root| root.user = Some(*uid)),
-            SetupStep::Mount(mount) => {
-                let parent = self.parent;
-                self.root()?.mount(mount, parent)?;
-                self.working_directory.as_ref().map_or(Ok(()), fchdir)
+            SetupStep::CreateAs { uid } => {
+                self.root().map(|root| (root.user, root.keeps_rights) = (Some(*uid), true))
             }
+            SetupStep::Mount(mount) => self.mount(mount, None),
+            SetupStep::MountWithOwners(mount, owners) => self.mount(mount, Some(owners)),
             SetupStep::MakeDirectory(path) => {
                 self.root()?.target(path, true, Missing::Create).map(drop)
             }
@@ -100,6 +100,12 @@ impl<'a> Child<'a> {
                 set_user(Uid::from_raw_unchecked(*uid), *capabilities)
             }
         }
+    }
+
+    fn mount(&mut self, mount: &Mount, owners: Option<&Owners>) -> Result<()> {
+        let parent = self.parent;
+        self.root()?.mount(mount, owners, parent)?;
+        self.working_directory.as_ref().map_or(Ok(()), fchdir)
     }
 
     fn enter(&mut self, path: &CStr) -> Result<()> {

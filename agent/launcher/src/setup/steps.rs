@@ -89,6 +89,25 @@ pub enum SetupStep {
     },
     /// Joins a cgroup of another task, which keeps the processes that this one leaves.
     JoinCgroup(CString),
+    /// Later mounts have root's rights, but create mount points as this user, whom an id-mapped mount translates.
+    CreateAs {
+        uid: u32,
+    },
+    /// A mount whose files may belong to other ids than the container's.
+    MountWithOwners(Mount, Owners),
+}
+
+/// The two kinds of owners on a host with remapped containers: the host's ids, and 65,536 remapped ones.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Owners {
+    /// The host's id of a remapped root.
+    pub first_remapped: u32,
+    /// Which kind the container has.
+    pub is_remapped: bool,
+    /// The file of a user namespace that exchanges the kinds. Without one, no mount is id-mapped.
+    pub exchange: Option<CString>,
+    /// For the task's standard error, if owners of the other kind remain that may keep it out.
+    pub notice: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,21 +179,19 @@ impl fmt::Display for SetupStep {
             Self::Hostname(name) => write!(f, "set the host name {name:?}"),
             Self::CgroupNamespace => write!(f, "create a cgroup namespace"),
             Self::RestrictDevices { .. } => write!(f, "restrict its devices"),
-            Self::DetachMounts | Self::LimitAccess { .. } => {
+            Self::DetachMounts | Self::LimitAccess { .. } | Self::CreateAs { .. } => {
                 write!(f, "set up its mount namespace")
             }
             Self::Overlay { .. } | Self::BindOntoItself(_) | Self::SelectRoot(_) => {
                 write!(f, "mount its image")
             }
             Self::PopulateDev => write!(f, "create its devices"),
-            Self::Mount(Mount {
-                source: MountSource::Host(path) | MountSource::Beneath { path, .. },
-                target,
-                ..
-            }) => {
-                write!(f, "mount {path:?} at {target:?}")
-            }
-            Self::Mount(mount) => write!(f, "mount {:?}", mount.target),
+            Self::Mount(mount) | Self::MountWithOwners(mount, _) => match &mount.source {
+                MountSource::Host(path) | MountSource::Beneath { path, .. } => {
+                    write!(f, "mount {path:?} at {:?}", mount.target)
+                }
+                _ => write!(f, "mount {:?}", mount.target),
+            },
             Self::PivotRoot { .. } => write!(f, "change its root directory"),
             Self::MakeDirectory(path) | Self::ChangeDirectory(path) => write!(f, "enter {path:?}"),
             Self::TakeTerminal => write!(f, "take its terminal"),
