@@ -39,6 +39,8 @@ pub enum Ability {
     DockerLogDrivers,
     /// Its OCI runtimes.
     DockerRuntimes,
+    /// The users beside root whose tasks may have `userns=host`. Without the entry, only a daemon has that option.
+    TrustedUsers,
 }
 
 impl Ability {
@@ -60,6 +62,7 @@ impl Ability {
             Self::DockerVolumeDrivers => "docker-volume-drivers",
             Self::DockerLogDrivers => "docker-log-drivers",
             Self::DockerRuntimes => "docker-runtimes",
+            Self::TrustedUsers => "trusted-users",
         }
     }
 

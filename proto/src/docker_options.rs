@@ -37,7 +37,7 @@ const OPTIONS: &[(&str, Support)] = &[
     ("init sysctl group-add domainname oom-score-adj no-healthcheck", Support::Both),
     ("annotation stop-timeout sig-proxy disable-content-trust quiet detach-keys", Support::Both),
     ("hugetlb cpu-burst", Support::BuiltIn),
-    ("pid uts", Support::DockerOrWith(|value| value == "host")),
+    ("pid uts userns", Support::DockerOrWith(|value| value == "host")),
     ("ipc", Support::DockerOrWith(|value| matches!(value, "host" | "private" | "shareable"))),
     ("cgroupns", Support::DockerOrWith(|value| value == "private")),
     ("net network", Support::DockerOrWith(|value| matches!(value, "none" | "host"))),
@@ -55,7 +55,7 @@ const OPTIONS: &[(&str, Support)] = &[
     ("oom-kill-disable", Support::Docker),
     ("net-alias network-alias ip ip6 link-local-ip mac-address", Support::Docker),
     ("link publish publish-all volume-driver volumes-from storage-opt", Support::Docker),
-    ("privileged device-cgroup-rule gpus userns cgroup-parent runtime", Support::Docker),
+    ("privileged device-cgroup-rule gpus cgroup-parent runtime", Support::Docker),
     ("name", Support::Refused("the agent names its containers", |_| false)),
     (
         "restart",

@@ -15,12 +15,14 @@ pub enum RootOption {
     Device,
     /// `oom-score-adj` below 0.
     OomScore,
+    /// `userns=host`, unless the operator trusts the task's user.
+    Userns,
 }
 
 impl RootOption {
     /// Each of them.
-    pub const ALL: [Self; 5] =
-        [Self::User, Self::GroupAdd, Self::CapAdd, Self::Device, Self::OomScore];
+    pub const ALL: [Self; 6] =
+        [Self::User, Self::GroupAdd, Self::CapAdd, Self::Device, Self::OomScore, Self::Userns];
 
     /// The one that an option of `docker run` is, if any.
     pub fn of(name: &str, value: &str) -> Option<Self> {
@@ -37,12 +39,13 @@ impl RootOption {
             Self::CapAdd => "cap-add",
             Self::Device => "device",
             Self::OomScore => "oom-score-adj",
+            Self::Userns => "userns",
         }
     }
 
     /// Whether only root may have it. `is_remapped`: the container has a user namespace.
     pub fn needs_root(self, is_remapped: bool) -> bool {
-        !is_remapped || matches!(self, Self::Device | Self::OomScore)
+        !is_remapped || matches!(self, Self::Device | Self::OomScore | Self::Userns)
     }
 
     /// What a task of `user` is told.
@@ -52,10 +55,14 @@ impl RootOption {
             Self::OomScore => "an oom-score-adj below 0".to_owned(),
             _ => format!("the option {}", self.name()),
         };
-        let remap = if self.needs_root(true) { "" } else { ", or --userns-remap on the agent" };
+        let other = match self {
+            Self::Userns => ", or add its user to the agent's --userns-trusted-users",
+            _ if self.needs_root(true) => "",
+            _ => ", or --userns-remap on the agent",
+        };
         format!(
             "only tasks of root can have {what}, and this one's user is {user:.60}: \
-             set \"user\": \"root\" in its definition{remap}"
+             set \"user\": \"root\" in its definition{other}"
         )
     }
 }

@@ -314,6 +314,7 @@ async fn a_remapped_app_may_lock_its_memory_and_learns_why_a_high_user_fails() {
     let Some(mut host) = Host::start(&["--userns-remap=200000"]).await else { return };
     let refusal = host.run(&docker("busybox", &["user=1000660000"]), "true").await;
     assert_contains(&refusal, "id 1000660000, and --userns-remap has only 0 to 65535");
+    assert_contains(&refusal, "userns=host");
     if shell("ulimit -l unlimited 2>&1 || true").is_empty() {
         host.framework("marathon").await;
         let container = docker("busybox", &["ulimit=memlock=-1"]);

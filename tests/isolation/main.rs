@@ -39,5 +39,6 @@ mod files;
 mod hosts;
 mod namespaces;
 mod output;
+mod owners;
 mod pulls;
 mod transfers;

@@ -169,6 +169,7 @@ impl Api {
         Ok(LaunchSpec {
             nesting: Nesting::Child { parent_volumes: parent.volumes },
             ports: parent.ports,
+            is_nested_by_api: true,
             ..own
         })
     }

@@ -69,8 +69,10 @@ impl Api {
                 &mut direction;
             *path = target.spec.sandbox.join(&*path).to_string_lossy().into_owned();
         }
-        let has_users_of_host = is_built_in && !live.is_some_and(|it| it.is_remapped());
-        let user = target.spec.user.clone().filter(|name| has_users_of_host && name != ROOT);
+        let has_users_of_image =
+            live.is_some_and(|it| it.is_remapped()) || target.spec.is_exempt_from_remapping();
+        let runs_as_task = is_built_in && !has_users_of_image;
+        let user = target.spec.user.clone().filter(|name| runs_as_task && name != ROOT);
         let may_be_root =
             self.permit_user(request, Action::ExecAsUser, &target, Some(ROOT)).is_ok();
         let start = move || {

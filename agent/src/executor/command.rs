@@ -71,6 +71,7 @@ pub(crate) fn launch_spec(
         container: launch.container.clone(),
         user: settings.user_of(&command, &framework, is_confined),
         is_confined,
+        is_nested_by_api: false,
         applicant: Applicant::of_task(&task, &launch.task.resources),
         env,
         volumes,

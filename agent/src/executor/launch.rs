@@ -79,6 +79,7 @@ pub(crate) fn launch_spec(
         container: container.clone(),
         user: settings.user_of(&command, &framework_info, is_confined),
         is_confined,
+        is_nested_by_api: false,
         applicant,
         env,
         limits: limits::of_executor(resources, tasks, settings.cfs_quota),

@@ -91,6 +91,7 @@ pub(super) fn runtime_features(
         Ability::Lacks.with_list(lacking),
         Ability::Networks.with_list(networks),
         Ability::RootOnly.with_list(root_options(config)),
+        Ability::TrustedUsers.with_list(config.containers.userns_trusted_users.clone()),
         Ability::Forbids.with_list(forbidden),
     ];
     let cni = (!cni_networks.is_empty()).then(|| Ability::CniNetworks.with_list(cni_networks));

@@ -56,6 +56,8 @@ pub struct Runtimes {
     forbidden: Vec<String>,
     /// The options that the built-in runtime keeps from other users than root.
     root_only: Vec<String>,
+    /// The other users that may have `userns=host`. `None`: the built-in runtime lacks that option.
+    trusted_users: Option<Vec<String>>,
     /// The user of tasks that name none, if it is known.
     default_user: Option<String>,
 }
@@ -114,6 +116,7 @@ impl Runtimes {
             forbidden: list(Ability::Forbids).unwrap_or_default(),
             inventory: Inventory::parse(entries),
             root_only: list(Ability::RootOnly).unwrap_or_default(),
+            trusted_users: list(Ability::TrustedUsers),
             default_user: None,
         })
     }
@@ -294,9 +297,18 @@ impl RuntimeNeeds {
 
     fn missing_right(&self, runtimes: &Runtimes) -> Option<String> {
         self.root_options.iter().find_map(|(option, user)| {
+            let trusted = match (option, &runtimes.trusted_users) {
+                (RootOption::Userns, Some(users)) => &users[..],
+                (RootOption::Userns, None) => {
+                    let why =
+                        "the option userns needs Docker, or an agent of release 0.4.0 or later";
+                    return Some(why.to_owned());
+                }
+                _ => &[],
+            };
             let user = user.as_ref().or(runtimes.default_user.as_ref())?;
             let is_kept = runtimes.root_only.iter().any(|it| it == option.name());
-            (is_kept && user != ROOT).then(|| option.refusal(user))
+            (is_kept && user != ROOT && !trusted.contains(user)).then(|| option.refusal(user))
         })
     }
 
@@ -671,8 +683,8 @@ mod tests {
     #[test]
     fn options_of_root_need_a_task_of_root_or_an_agent_that_allows_them() {
         let agents = [
-            "commands images root-only=user,device,oom-score-adj",
-            "commands images root-only=device,oom-score-adj",
+            "commands images root-only=user,device,oom-score-adj,userns trusted-users=",
+            "commands images root-only=device,oom-score-adj,userns trusted-users=meros",
             "commands images",
             "commands images docker root-only=user,device,oom-score-adj",
         ];
@@ -683,6 +695,9 @@ mod tests {
             (("device", "/dev/fuse"), Some("nobody"), "root", "..yy"),
             (("oom-score-adj", "-1"), None, "meros", "..yy"),
             (("oom-score-adj", "1"), None, "meros", "yyyy"),
+            (("userns", "host"), None, "root", "yy.y"),
+            (("userns", "host"), None, "meros", ".y.y"),
+            (("userns", "host"), Some("nobody"), "meros", "...y"),
         ] {
             let needs = RuntimeNeeds::of(Some(&docker(&[option])), &BTreeMap::new()).run_as(user);
             let fits = agents.iter().map(|agent| {

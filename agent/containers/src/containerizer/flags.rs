@@ -88,6 +88,15 @@ pub struct Flags {
     #[arg(long, env = "MEROS_USERNS_REMAP", value_name = "ID", value_parser = clap::value_parser!(u32).range(65_536..4_000_000_000))]
     pub userns_remap: Option<u32>,
 
+    /// Tasks of these users have root's rights to their host paths, as with Docker, and may have the option userns=host. It amounts to root on this host. Namespaces without the privilege `host` never get it.
+    #[arg(
+        long,
+        env = "MEROS_USERNS_TRUSTED_USERS",
+        value_name = "USER[,...]",
+        value_delimiter = ','
+    )]
+    pub userns_trusted_users: Vec<String>,
+
     /// Keep tasks in the cgroup that systemd delegates to the package's unit tasks-of-meros.service.
     #[arg(long, env = "MEROS_SYSTEMD_CGROUP")]
     pub systemd_cgroup: bool,
@@ -156,6 +165,14 @@ impl Flags {
         self.credentials =
             read.map_err(|reason| format!("--docker-config: {reason}"))?.unwrap_or_default();
         Ok(())
+    }
+
+    /// Whether `--userns-trusted-users` applies to a container.
+    pub(super) fn trusts(&self, spec: &super::LaunchSpec) -> bool {
+        let user = spec.user.as_deref().unwrap_or(super::process_user::ROOT);
+        !spec.is_confined
+            && !spec.is_nested_by_api
+            && self.userns_trusted_users.iter().any(|it| it == user)
     }
 
     pub(super) fn isolates(&self, name: &str) -> bool {

@@ -97,13 +97,7 @@ impl Containerizer {
 
     /// Removes the images that no container uses.
     pub async fn prune_images(&self, kept: &[v1::Image]) -> Result<(), String> {
-        self.provisioner
-            .images
-            .store()
-            .await?
-            .prune(image_names(kept))
-            .await
-            .map_err(|error| error.to_string())
+        self.provisioner.images.prune(image_names(kept)).await
     }
 
     /// Gives a running container other limits. That of memory is never lowered: what is in use could not

@@ -1,10 +1,14 @@
 //! The agent's image store, which is opened when the first image is needed.
+//!
+//! With `--userns-remap` its layers have the remapped owners, and exempt containers have a second store.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{fs, io};
 
-use meros_images::{Credentials, Image, LayerFormat, PullRequest, Settings, Store, tree};
+use meros_images::{
+    Credentials, Image, ImageName, LayerFormat, PullRequest, Settings, Store, tree,
+};
 use meros_plugin_api::pulls::Pulls;
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
@@ -20,6 +24,7 @@ pub(super) struct Images {
     config: ContainerizerConfig,
     directory: PathBuf,
     store: OnceLock<Arc<Store>>,
+    store_of_exempt: OnceLock<Arc<Store>>,
     opening: Mutex<()>,
     pub(super) pulls: Pulls,
 }
@@ -33,21 +38,42 @@ impl Images {
             config: config.clone(),
             directory,
             store: OnceLock::new(),
+            store_of_exempt: OnceLock::new(),
             opening: Mutex::default(),
             pulls: Pulls::default(),
         })
     }
 
-    pub(super) fn opened(&self) -> Option<&Store> {
-        self.store.get().map(|store| &**store)
+    /// `id_offset`, here and below: that of the containers that use it.
+    pub(super) fn opened(&self, id_offset: Option<u32>) -> Option<&Store> {
+        self.slot(id_offset).get().map(|store| &**store)
     }
 
-    pub(super) async fn store(self: &Arc<Self>) -> Result<Arc<Store>, String> {
-        if let Some(store) = self.store.get() {
+    /// The offset of the ids in a container's images.
+    pub(super) fn id_offset_of(&self, spec: &LaunchSpec) -> Option<u32> {
+        self.config.flags.userns_remap.filter(|_| !spec.is_exempt_from_remapping())
+    }
+
+    /// Removes the images that no container uses.
+    pub(super) async fn prune(self: &Arc<Self>, kept: Vec<ImageName>) -> Result<(), String> {
+        for id_offset in self.config.flags.userns_remap.map(Some).into_iter().chain([None]) {
+            let store = self.store(id_offset).await?;
+            store.prune(kept.clone()).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    fn slot(&self, id_offset: Option<u32>) -> &OnceLock<Arc<Store>> {
+        let is_exempt = id_offset.is_none() && self.config.flags.userns_remap.is_some();
+        if is_exempt { &self.store_of_exempt } else { &self.store }
+    }
+
+    async fn store(self: &Arc<Self>, id_offset: Option<u32>) -> Result<Arc<Store>, String> {
+        if let Some(store) = self.slot(id_offset).get() {
             return Ok(Arc::clone(store));
         }
         let images = Arc::clone(self);
-        let opened = async { spawn_blocking(move || images.open()).await? };
+        let opened = async { spawn_blocking(move || images.open(id_offset)).await? };
         opened
             .await
             .map_err(|error| format!("open the image store {}: {error}", self.directory.display()))
@@ -59,7 +85,7 @@ impl Images {
         request: &PullRequest,
         spec: &LaunchSpec,
     ) -> Result<Arc<Image>, String> {
-        let store = self.store().await?;
+        let store = self.store(self.id_offset_of(spec)).await?;
         if let Some(image) = store.cached(request) {
             return Ok(image);
         }
@@ -74,9 +100,9 @@ impl Images {
     }
 
     /// Blocks.
-    pub(super) fn open(&self) -> io::Result<Arc<Store>> {
+    pub(super) fn open(&self, id_offset: Option<u32>) -> io::Result<Arc<Store>> {
         let _opening = lock(&self.opening);
-        if let Some(store) = self.store.get() {
+        if let Some(store) = self.slot(id_offset).get() {
             return Ok(Arc::clone(store));
         }
         let flags = &self.config.flags;
@@ -84,7 +110,7 @@ impl Images {
             overlay: flags.image_provisioner_backend.as_deref() != Some("copy")
                 && self.has_overlay()?,
             id_offset: (Privileges::get() == Privileges::Root)
-                .then(|| flags.userns_remap.unwrap_or(0)),
+                .then(|| id_offset.and(flags.userns_remap).unwrap_or(0)),
             subordinate_ids: Privileges::get().subordinate_ids().map(|ids| ids.first),
         };
         let settings = Settings { pulls: self.pulls.clone(), ..flags.image_settings() };
@@ -94,7 +120,7 @@ impl Images {
             &self.config.sandbox_directory,
             format.id_offset,
         )?;
-        Ok(Arc::clone(self.store.get_or_init(|| store)))
+        Ok(Arc::clone(self.slot(id_offset).get_or_init(|| store)))
     }
 
     fn has_overlay(&self) -> io::Result<bool> {

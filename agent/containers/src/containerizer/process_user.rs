@@ -1,7 +1,8 @@
 //! Chooses the user of a container's process. Blocks on the name service.
 //!
 //! The master authorized the task's user by name. So an image chooses the user only where that gives the
-//! task nothing: if the task is root's anyway, or the image runs in a user namespace.
+//! task nothing: if the task is root's anyway, or the image runs in a user namespace. The operator may trust further
+//! users, whose tasks count as root's once they ask to leave that namespace.
 
 use std::collections::HashMap;
 
@@ -59,16 +60,17 @@ impl Mapping {
 pub(super) struct Users(HashMap<String, Credentials>);
 
 impl Users {
-    /// `id_offset`: that of the user namespace for images.
+    /// `id_offset`: that of the container's user namespace. `is_trusted`: by `--userns-trusted-users`.
     pub(super) fn choose(
         &mut self,
-        spec: &LaunchSpec,
+        (spec, is_trusted): (&LaunchSpec, bool),
         request: &Request,
         image: Option<&Image>,
         id_offset: Option<u32>,
         mapping: Mapping,
     ) -> Result<ProcessUser, String> {
-        let mut user = self.without_added_groups(spec, request, image, id_offset, mapping)?;
+        let mut user =
+            self.without_added_groups((spec, is_trusted), request, image, id_offset, mapping)?;
         let has_groups = !request.groups.is_empty() && mapping != Mapping::SingleUser;
         let Some(image) = image.filter(|_| has_groups) else { return Ok(user) };
         user.check(RootOption::GroupAdd, spec)?;
@@ -83,7 +85,7 @@ impl Users {
 
     fn without_added_groups(
         &mut self,
-        spec: &LaunchSpec,
+        (spec, is_trusted): (&LaunchSpec, bool),
         request: &Request,
         image: Option<&Image>,
         id_offset: Option<u32>,
@@ -107,12 +109,20 @@ impl Users {
             );
             return Ok(ProcessUser { is_privileged: true, mapping, ..user });
         }
+        let is_exempt = spec.is_exempt_from_remapping();
+        if is_exempt && spec.is_confined {
+            return Err("the option userns needs the namespace's privilege host".to_owned());
+        }
         // The master knows that, but the agent may have been restarted since.
         if spec.is_confined && image.is_some() && id_offset.is_none() {
             return Err("a task of a namespace needs an agent with --userns-remap".to_owned());
         }
         let of_exec = spec.exec().and_then(|exec| exec.user.as_deref());
-        let is_privileged = spec.user.as_deref().is_none_or(|name| name == ROOT);
+        let is_privileged =
+            spec.user.as_deref().is_none_or(|name| name == ROOT) || is_exempt && is_trusted;
+        if is_exempt && !is_privileged {
+            return Err(refusal(RootOption::Userns, spec));
+        }
         if let Some(image) = image.filter(|_| is_privileged || id_offset.is_some()) {
             let name = name_in_image(spec, request, image, of_command);
             let user = image.user(name)?;
@@ -120,7 +130,7 @@ impl Users {
             if id_offset.is_some() && highest > u32::from(u16::MAX) {
                 return Err(format!(
                     "the container's user has the id {highest}, and --userns-remap has only 0 to 65535: \
-                     name another one with --user"
+                     name another one with --user, or give it the option userns=host (userns_mode: host in Compose)"
                 ));
             }
             return Ok(ProcessUser { is_privileged, id_offset, ..of_image(user) });

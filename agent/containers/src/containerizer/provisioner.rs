@@ -168,24 +168,25 @@ impl Provisioner {
             Some(((_, parent), _)) => {
                 (parent.state.has_image, &parent.images, parent.state.id_offset)
             }
-            None => (request.image.is_some(), &images, self.config.flags.userns_remap),
+            None => (request.image.is_some(), &images, self.images.id_offset_of(spec)),
         };
         let (image, volume_images) = all_images
             .split_at_checked(has_image.into())
             .ok_or("its image is not in this agent's store")?;
         let image = image.first().map(|image| &**image);
         let parent = parent.map(|(pid, parent)| (pid, &parent.state));
+        let task = (spec, self.config.flags.trusts(spec));
         let container = Container {
             config: &self.config,
             cgroups: &self.cgroups,
-            store: self.images.opened(),
+            store: self.images.opened(id_offset),
             spec,
             request,
             live,
             parent,
             image,
             volume_images,
-            user: &users.choose(spec, request, image, id_offset, Mapping::of(parent))?,
+            user: &users.choose(task, request, image, id_offset, Mapping::of(parent))?,
             directory: &self.directory.join(spec.container.as_str()),
         };
         let mut plan = Plan::default();
@@ -291,8 +292,10 @@ impl Provisioner {
             // An image that can't be found refuses exec, which would otherwise run on the host.
             let state =
                 State::read(&entry.path()).unwrap_or(State { has_image: true, ..State::default() });
-            let images =
-                state.images.iter().map_while(|id| self.images.open().ok()?.by_id(id)).collect();
+            let id_offset =
+                if state.has_image { state.id_offset } else { self.config.flags.userns_remap };
+            let find = |id| self.images.open(id_offset).ok()?.by_id(id);
+            let images = state.images.iter().map_while(find).collect();
             let provision = Box::new(Provision { state, images, ..Provision::default() }).into();
             kept.push(
                 self.live.get_or_add(&id, LiveContainer { provision, ..LiveContainer::default() }),

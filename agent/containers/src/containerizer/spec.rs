@@ -7,7 +7,7 @@ use std::sync::Arc;
 use meros_agent_base::sandbox::volumes::VolumeLink;
 use meros_agent_members::Applicant;
 use meros_plugin_api::container_runtime::ExecCommand;
-use meros_proto::{containers::Limits, ids::ContainerId, resources::Ranges, v1};
+use meros_proto::{containers::Limits, ids::ContainerId, labels, resources::Ranges, v1};
 
 use crate::additions::{AddedFile, Mount};
 
@@ -46,6 +46,8 @@ pub struct LaunchSpec {
     pub user: Option<String>,
     /// It belongs to a namespace that has no right to the host.
     pub is_confined: bool,
+    /// The agent's API has started it inside another container, perhaps for an executor that may not become root.
+    pub is_nested_by_api: bool,
     /// Without it, `info` can name only networks of the host.
     pub applicant: Option<Arc<Applicant>>,
 }
@@ -97,9 +99,25 @@ impl LaunchSpec {
             limits: Limits::default(),
             user: None,
             is_confined: false,
+            is_nested_by_api: false,
             image_volumes: None,
             applicant: None,
         }
+    }
+
+    /// Whether it has an image and the option `userns=host`. Its start checks that it may.
+    pub fn is_exempt_from_remapping(&self) -> bool {
+        let info =
+            self.info.as_deref().filter(|it| it.r#type() == v1::container_info::Type::Docker);
+        let docker = info.and_then(|it| it.docker.as_ref());
+        let mut parameters = docker.iter().flat_map(|it| &it.parameters);
+        let is_label = |label: &v1::Label| {
+            labels::container_option(label.key()).is_some_and(|it| it == "userns")
+                && label.value().split_whitespace().any(|it| it == "host")
+        };
+        (docker.is_some() || self.has_mesos_image())
+            && (parameters.any(|it| (it.key(), it.value()) == ("userns", "host"))
+                || self.labels.iter().any(is_label))
     }
 
     pub(super) fn has_mesos_image(&self) -> bool {

@@ -173,7 +173,7 @@ impl Secrets {
         let has_image =
             is_docker || info.iter().flat_map(|it| &it.mesos).any(|it| it.image.is_some());
         let on_host = |id: Option<u32>| match (
-            self.id_offset.filter(|_| is_built_in && has_image),
+            self.id_offset.filter(|_| is_built_in && has_image && !spec.is_exempt_from_remapping()),
             id.unwrap_or(0),
         ) {
             (None, id) => Ok(id),

@@ -3,7 +3,7 @@
 use super::isolator::Isolator;
 use super::{
     capabilities, cgroup_limits, devices, init, ipc, kernel_settings, name_files, network, pid,
-    rlimits, root_file_system, seccomp, stdio, user_namespace, volumes, xfs_quota,
+    rlimits, root_file_system, seccomp, stdio, user_namespace, volume_owners, volumes, xfs_quota,
 };
 use crate::containerizer::config::ContainerizerConfig;
 
@@ -27,7 +27,7 @@ pub(crate) fn all(
         Box::new(init::InitProgram::default()),
         Box::new(devices::Devices::default()),
         Box::new(stdio::Stdio),
-        Box::new(volumes::Volumes),
+        Box::new(volumes::Volumes(volume_owners::VolumeOwners::new(&config.flags))),
         Box::new(rlimits::Rlimits),
         Box::new(user_namespace::UserNamespace::new(config)?),
         Box::new(capabilities::Capabilities),

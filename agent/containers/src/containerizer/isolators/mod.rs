@@ -26,6 +26,7 @@ mod network;
 
 mod image_volumes;
 mod root_file_system;
+mod volume_owners;
 mod volumes;
 mod without_links;
 

@@ -3,8 +3,8 @@
 //! Where links in the sandbox give the same result, a container without an image keeps those: they need no
 //! privileges, and an executor's can change while it runs.
 
-use std::io;
 use std::path::{Component, Path};
+use std::{fs, io};
 
 use meros_agent_base::sandbox::directory::Directory;
 use meros_agent_base::sandbox::volumes::unlink;
@@ -15,11 +15,12 @@ use rustix::mount::MountFlags;
 use super::isolator::{Container, Isolator, Plan, c_text};
 use super::privileges::Privileges;
 use super::root_file_system::mount_image;
+use super::volume_owners::{VolumeOwners, is_trusted, remedy};
 use crate::containerizer::layout;
 use crate::containerizer::request::{Volume, VolumeSource};
 
 #[derive(Debug)]
-pub(super) struct Volumes;
+pub(super) struct Volumes(pub(super) VolumeOwners);
 
 impl Isolator for Volumes {
     fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
@@ -36,7 +37,7 @@ impl Isolator for Volumes {
                 }
                 unlink(&container.spec.sandbox, link).map_err(failed)?;
             }
-            owner::act(|| create_source(container, volume)).map_err(failed)?;
+            owner::act(|| create_source(container, volume, &self.0)).map_err(failed)?;
             let source = match &volume.source {
                 VolumeSource::Host(path) | VolumeSource::ExistingHost(path) => {
                     MountSource::Host(c_text(path)?)
@@ -55,11 +56,13 @@ impl Isolator for Volumes {
             };
             mounts.push((volume, source));
         }
-        if let Some(user) =
-            container.user.on_host().filter(|_| !container.user.is_privileged && !mounts.is_empty())
-        {
-            plan.mounts.push(SetupStep::SetGroups { gid: user.gid, groups: user.groups });
-            plan.mounts.push(SetupStep::LimitAccess { uid: user.uid });
+        if let Some(user) = container.user.on_host().filter(|_| !mounts.is_empty()) {
+            let groups = SetupStep::SetGroups { gid: user.gid, groups: user.groups };
+            if is_trusted(container) {
+                plan.mounts.extend([groups, SetupStep::CreateAs { uid: user.uid }]);
+            } else if !container.user.is_privileged {
+                plan.mounts.extend([groups, SetupStep::LimitAccess { uid: user.uid }]);
+            }
         }
         // Outer mounts first; but without an image, one at `/tmp` may hide the sandbox.
         mounts.sort_by_key(|(it, _)| (it.target.is_absolute(), it.target.components().count()));
@@ -69,12 +72,21 @@ impl Isolator for Volumes {
             if volume.target.is_relative() {
                 mount.missing_target = Missing::Create;
             }
+            if let Some(owners) = self.0.of(container, volume) {
+                let step = SetupStep::MountWithOwners(mount.clone(), owners);
+                plan.mounts.pop();
+                plan.mounts.push(step);
+            }
         }
         Ok(())
     }
 }
 
-fn create_source(container: &Container<'_>, volume: &Volume) -> io::Result<()> {
+fn create_source(
+    container: &Container<'_>,
+    volume: &Volume,
+    owners: &VolumeOwners,
+) -> io::Result<()> {
     if container.image.is_none() && volume.target.is_absolute() && !volume.target.exists() {
         return Err(io::Error::other(
             "without an image, an absolute container path must exist on the host",
@@ -93,19 +105,39 @@ fn create_source(container: &Container<'_>, volume: &Volume) -> io::Result<()> {
         VolumeSource::Host(path) if !path.exists() => {
             let allowed = &container.config.flags.host_path_volume_force_creation;
             let is_plain = path.components().all(|part| part != Component::ParentDir);
-            let as_docker = container.request.is_docker && container.user.is_privileged;
+            let as_docker = container.request.is_docker
+                && (container.user.is_privileged || is_trusted(container));
             match allowed.iter().find_map(|base| Some((base, path.strip_prefix(base).ok()?))) {
                 Some((base, below)) if is_plain => {
                     Directory::open(base)?.make_beneath(below, owner).map(drop)
                 }
-                _ if as_docker => std::fs::create_dir_all(path),
-                _ => Err(io::Error::other(format!(
-                    "Path {path:?} in HOST_PATH volume does not exist"
-                ))),
+                _ if as_docker => create_as_docker(container, path, owners),
+                _ => {
+                    let mut why = format!("Path {path:?} in HOST_PATH volume does not exist");
+                    if container.request.is_docker && container.user.id_offset.is_some() {
+                        why = format!("{why}: create it. {}", remedy(container, path));
+                    }
+                    Err(io::Error::other(why))
+                }
             }
         }
         _ => Ok(()),
     }
+}
+
+/// The folder is root's, unless a remapped container would then be kept out.
+fn create_as_docker(
+    container: &Container<'_>,
+    path: &Path,
+    owners: &VolumeOwners,
+) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    let is_closed = container.user.id_offset.is_some() && !owners.can_map(container, path);
+    if let Some((uid, gid)) = container.user.owner().filter(|_| is_closed) {
+        // A file server may refuse. The task is then told of the owners.
+        let _ = std::os::unix::fs::lchown(path, Some(uid), Some(gid));
+    }
+    Ok(())
 }
 
 /// In an image it has the mode of the directory that it hides, as in Docker. It then belongs to the container's user,

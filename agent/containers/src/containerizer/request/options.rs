@@ -116,6 +116,8 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
         ("ipc", "host") => request.linux.set_ipc_mode(IpcMode::ShareParent),
         ("ipc", _) => request.linux.set_ipc_mode(IpcMode::Private),
 
+        // The spec tells, since secrets and pulls depend on it before there is a request.
+        ("userns", _) => {}
         // It is so anyway: there are no AppArmor profiles and SELinux labels.
         ("security-opt" | "cgroupns" | "restart" | "rm", _) => {}
         // They only concern a daemon or its command line.
