@@ -53,6 +53,19 @@ class Volumes(Hosts):
             self.member("shop", f"volume reinstate {entry['name']}")
             self.assertEqual(meros(one, f"{job} --name shop.reader -- cat /data/starts").strip(), "xx")
 
+    def test_host_folders_behave_as_under_docker(self):
+        with self.logs_on_failure():
+            one, srv = self.one, "/var/lib/meros/srv"
+            one.start(SETUP, f"{MEROS} init --foreground {IMAGES} --agent-flag userns-remap=200000")
+            wait_until_ready(one)
+            one.run(f"mkdir -m 700 {srv}; echo secret > {srv}/key; chmod 600 {srv}/key")
+            volumes = f"-v {srv}/pg:/var/lib/postgresql/data -v {srv}/key:/key:ro"
+            meros(one, f"app run --name shop/db --memory 256m --monitor 0s {volumes} --env POSTGRES_PASSWORD=secret postgres")
+            eventually(one, f"{SQL} 'select 1'")
+            self.assertEqual(meros(one, "exec shop/db -- cat /key /proc/self/uid_map").split(), ["secret", "0", "200000", "65536"])
+            user = meros(one, "exec shop/db -- id -u postgres").strip()
+            eventually(one, f"stat -c %u {srv}/pg/PG_VERSION | grep -x {user}")
+
     def test_a_tenants_database_and_then_the_masters_come_back_from_backups(self):
         with self.logs_on_failure():
             one, two, three = self.one, self.two, self.three

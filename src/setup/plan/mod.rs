@@ -26,6 +26,9 @@ const FAILOVER_TIMEOUT_SECS: u64 = 100 * 365 * 24 * 3_600;
 /// The variable with which the first master of a new cluster turns the enforcement of quotas on.
 pub(super) const ENFORCE_QUOTAS: &str = "ENFORCE_QUOTAS";
 
+/// The variable with the users whose tasks have root's rights to host paths.
+const TRUSTED_USERS: &str = "USERNS_TRUSTED_USERS";
+
 /// Those of an agent with `--no-tasks`.
 const NO_RESOURCES: &str = "cpus:0;mem:0;disk:0;ports:[]";
 
@@ -101,6 +104,12 @@ pub(super) fn plan(
     }
     let address = address(request, &roles, found)?;
     let is_server = roles.contains(&Role::Master);
+    let has_acls = |role: &Role| {
+        let is_given =
+            given(request.options, *role).is_ok_and(|all| all.iter().any(|it| it.0 == "ACLS"));
+        is_given || found[role].operators.get("ACLS").is_some()
+    };
+    let has_acls = Role::ALL.iter().any(has_acls);
     let mut all = BTreeMap::new();
     for role in Role::ALL {
         let given = given(request.options, role)?;
@@ -124,6 +133,11 @@ pub(super) fn plan(
         let founds = request.invitation.is_none() && found.own.is_none() && found.ran_as.is_none();
         if role == Role::Master && founds && found.operators.get(ENFORCE_QUOTAS).is_none() {
             own.set(ENFORCE_QUOTAS, true);
+        }
+        // Outside of namespaces, whoever may run a task may also run it as root, unless ACLs forbid that.
+        let is_new_agent = role == Role::Agent && found.own.is_none() && found.ran_as.is_none();
+        if is_new_agent && !has_acls && found.operators.get(TRUSTED_USERS).is_none() {
+            own.set(TRUSTED_USERS, format!("{TASK_USER},root"));
         }
         if role == Role::Agent && request.options.no_tasks && !found.runs_tasks() {
             own.set("RESOURCES", NO_RESOURCES);

@@ -91,6 +91,7 @@ fn a_converted_role_keeps_its_ports_names_and_user() {
         (Role::Agent, "HOSTNAME", Some("10.0.0.1"), None),
         (Role::Agent, "NODE_ROLE", Some("manager"), Some("manager")),
         (Role::Agent, "CONTAINER_LOG_MAX_SIZE", Some("10MB"), None),
+        (Role::Agent, "USERNS_TRUSTED_USERS", Some("meros-task,root"), None),
         (Role::Master, "IP", Some("0.0.0.0"), Some("10.0.0.7")),
         (Role::Master, "ENFORCE_QUOTAS", Some("true"), None),
         (Role::Batch, "MESOS_TASK_DISK", Some("0"), None),
@@ -101,6 +102,8 @@ fn a_converted_role_keeps_its_ports_names_and_user() {
     }
     let joined = after(host("", &[], false), "master").expect("a further server");
     assert_eq!(setting(&joined, Role::Master, "ENFORCE_QUOTAS"), None);
+    let strict = after(host("MEROS_ACLS=/acls", &[], false), "init").expect("a host with ACLs");
+    assert_eq!(setting(&strict, Role::Agent, "USERNS_TRUSTED_USERS"), None);
 }
 
 #[test]
