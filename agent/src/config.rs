@@ -129,6 +129,8 @@ pub struct Config {
     pub unpublished_ports: Option<Ranges>,
     /// Rotation of tasks' output.
     pub task_logs: meros_agent_base::sandbox::logs::Flags,
+    /// Where tasks' output is forwarded to, if anywhere.
+    pub syslog: Option<meros_agent_syslog::Settings>,
     /// What is lent a second time.
     pub oversubscription: OversubscriptionSettings,
     /// Whether tasks are put into cgroups where possible.
@@ -226,6 +228,7 @@ impl TryFrom<Flags> for Config {
             resolver: Resolver::default(),
             unpublished_ports: None,
             task_logs: flags.task_logs,
+            syslog: flags.syslog.settings()?,
             oversubscription: flags.oversubscription.try_into()?,
             cgroups: !flags.no_cgroups,
             cfs_quota: flags.cgroups_enable_cfs,
@@ -336,6 +339,7 @@ impl Config {
         flags.extend(self.fetcher.in_effect());
         flags.extend(self.gc.in_effect());
         flags.extend(self.quota.in_effect());
+        flags.extend(self.syslog.iter().map(|it| it.in_effect()));
         flags.extend(self.oversubscription.in_effect());
         flags
     }

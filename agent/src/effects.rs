@@ -40,6 +40,7 @@ pub(crate) struct Performer {
     pub(crate) preparations: Preparations,
     pub(crate) checker: CheckerHandle,
     pub(crate) streams: Streams,
+    pub(crate) syslog: meros_agent_syslog::Handle,
     /// What went wrong before anybody was asked.
     pub(crate) told: mpsc::UnboundedSender<Input>,
     /// Told once the agent has ended.
@@ -48,6 +49,7 @@ pub(crate) struct Performer {
 
 impl Performer {
     pub(crate) fn perform(&mut self, effect: Effect) {
+        self.syslog.observe(&effect);
         match effect {
             Effect::ToMaster { session, message } => self.link.order(Order::Say(session, message)),
             Effect::Disconnect { session, reason } => {

@@ -199,6 +199,10 @@ pub struct Flags {
     #[command(flatten)]
     pub task_logs: meros_agent_base::sandbox::logs::Flags,
 
+    /// Forwarding of tasks' output.
+    #[command(flatten)]
+    pub syslog: meros_agent_syslog::Flags,
+
     /// Hollow agents.
     #[command(flatten)]
     pub simulate: crate::simulation::flags::Flags,

@@ -49,7 +49,7 @@ pub(super) const FLAGS: &[Flag] = &[
         Idle("the ports that tasks listen on aren't watched"),
     ),
     flag("container_disk_watch_interval", Value, Built),
-    flag("container_logger", Value, Idle("see --container-log-max-size")),
+    flag("container_logger", Value, Idle("see --container-log-max-size and --syslog-address")),
     flag(
         "container_ports_isolated_range",
         Value,

@@ -321,6 +321,17 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "meros-agent-syslog",
+        &[
+            "meros-agent-base",
+            "meros-agent-core",
+            "meros-namespaces",
+            "meros-proto",
+            "meros-runtime",
+            "meros-services",
+        ],
+    ),
+    (
         "meros-agent",
         &[
             "meros-agent-base",
@@ -331,6 +342,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-agent-core",
             "meros-agent-services",
             "meros-agent-storage",
+            "meros-agent-syslog",
             "meros-api",
             "meros-archive",
             "meros-csi",

@@ -21,7 +21,7 @@ impl Api {
     pub(super) fn numbers(&self, view: &View) -> BTreeMap<String, f64> {
         let mut all = snapshot(&self.host, view, self.pace.as_deref());
         let fetches = self.fetches.iter().flat_map(Fetches::numbers);
-        let counts = fetches.chain(self.gc.numbers());
+        let counts = fetches.chain(self.gc.numbers()).chain(self.syslog.numbers());
         all.extend(counts.map(|(name, count)| (name.to_owned(), count as f64)));
         all.insert("slave/recovery_time_secs".to_owned(), self.recovery_time.as_secs_f64());
         all

@@ -85,6 +85,7 @@ pub(crate) struct Api {
     /// `None`: nothing is fetched here.
     fetches: Option<Fetches>,
     gc: Arc<GcMetrics>,
+    syslog: meros_agent_syslog::Handle,
     recovery_time: Duration,
     sessions: sessions::Sessions,
     pull_followers: pulls::Followers,
@@ -132,6 +133,7 @@ impl Api {
             pace: None,
             fetches: None,
             gc: Arc::default(),
+            syslog: meros_agent_syslog::Handle::default(),
             recovery_time: Duration::ZERO,
             sessions: sessions::Sessions::default(),
             pull_followers: pulls::Followers::default(),
@@ -168,6 +170,11 @@ impl Api {
     /// The same for an agent that deletes old sandboxes, and took this long to recover.
     pub(crate) fn reporting(self, gc: Arc<GcMetrics>, recovery_time: Duration) -> Self {
         Self { gc, recovery_time, ..self }
+    }
+
+    /// The same for an agent that forwards its tasks' output.
+    pub(crate) fn forwarding(self, syslog: meros_agent_syslog::Handle) -> Self {
+        Self { syslog, ..self }
     }
 
     /// The same for an agent that fetches what commands bring along.

@@ -18,6 +18,7 @@ use meros_agent_base::{random, work_dir};
 use meros_agent_containers::containerizer::{Containerizer, Privileges};
 use meros_agent_core::Input;
 use meros_agent_services::AgentContext;
+use meros_agent_syslog::Forwarder;
 use meros_plugin_api::Plugins;
 use meros_runtime::inbox::Bounds;
 use meros_runtime::runner::Runner;
@@ -182,6 +183,8 @@ async fn run_role(
         link_done.clone(),
     ));
     let access = features.access(&config, &mut found);
+    let (forwarder, syslog) = config.syslog.clone().map(|it| Forwarder::new(it, &host)).unzip();
+    let syslog = syslog.unwrap_or_default();
     let mut performer = Performer {
         host: Arc::clone(&host),
         settings,
@@ -191,6 +194,7 @@ async fn run_role(
         preparations,
         checker: checker_handle.clone(),
         streams: streams.clone(),
+        syslog: syslog.clone(),
         told: tell,
         stopped: Some(stopped),
     };
@@ -231,6 +235,9 @@ async fn run_role(
     if let Some(opened) = opened {
         upkeep.spawn("networks", |done| opened.run(leader, inbox.clone(), done));
     }
+    if let Some(forwarder) = forwarder {
+        upkeep.spawn("syslog", |done| forwarder.run(inbox.clone().into(), done));
+    }
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)
     });
@@ -243,6 +250,7 @@ async fn run_role(
         .admitting(tokenless)
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(features.fetches.clone())
+        .forwarding(syslog)
         .with_plugins(features.programs.clone())
         .with_volumes(Arc::clone(&features.volumes));
     let serving = listeners.serve(
