@@ -80,6 +80,7 @@ mod nouns;
 mod operators;
 mod roles;
 mod starting;
+mod syslog;
 mod tools;
 mod yaml_files;
 
