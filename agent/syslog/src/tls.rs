@@ -8,6 +8,7 @@ use meros_runtime::client::outside;
 use meros_runtime::text_file;
 use meros_runtime::tls::public::Trust;
 use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -35,7 +36,7 @@ impl Tls {
         let authorities = files.authority.as_deref().map(certificates).transpose();
         let authorities = authorities.map_err(|why| bad("syslog-authority", why))?;
         let builder = Trust::of_host(authorities.unwrap_or_default()).into_builder();
-        let config = match &files.identity {
+        let mut config = match &files.identity {
             None => builder.with_no_client_auth(),
             Some(own) => {
                 let chain =
@@ -50,6 +51,8 @@ impl Tls {
                 })?
             }
         };
+        // With OpenSSL and clients' certificates, rsyslog hands out tickets and then ends each handshake that shows one.
+        config.resumption = Resumption::disabled();
         Ok(Self { files, config: Arc::new(config) })
     }
 }

@@ -71,6 +71,9 @@ async fn output_waits_until_agent_and_receiver_trust_each_other() {
     let lines = cluster.rsyslog.lines_until("/talker", "3000").await;
     assert!(lines == Vec::from_iter((1..=3_000).map(|number| number.to_string())));
     cluster.metric_is("messages", |count| count == 3_000.0).await;
+    // That took several connections, and none of them failed.
+    let log = cluster.agent().process.stderr();
+    assert_eq!(log.matches(FAILS).count(), 1, "{log}");
     cluster.stop(&[], None).await;
 }
 
