@@ -32,6 +32,8 @@ pub enum Gate {
     QuotaEnforcement,
     /// Identity providers can be trusted with addresses, and have a client for devices.
     ProviderOptions,
+    /// The instances of dead hosts are replaced early, and dead masters make room for their successors.
+    HostPolicy,
 }
 
 /// Something was asked for that has to wait until the upgrade is finalized.
@@ -77,6 +79,7 @@ impl Gate {
         Self::RelayedHostPorts,
         Self::QuotaEnforcement,
         Self::ProviderOptions,
+        Self::HostPolicy,
     ];
 
     /// The first version that allows it.
@@ -95,6 +98,7 @@ impl Gate {
             Self::RelayedHostPorts => "encryption from gateways and published ports to members",
             Self::QuotaEnforcement => "enforcement of quotas on use",
             Self::ProviderOptions => "trusted addresses or device clients of identity providers",
+            Self::HostPolicy => "fast replacement of dead hosts",
         }
     }
 }

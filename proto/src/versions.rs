@@ -30,6 +30,9 @@ pub const WARNING_HEADER: &str = "meros-warning";
 /// is to look again before it sends the agent back there.
 pub const LOST_HEADER: &str = "meros-lost-leader";
 
+/// The header in which an agent's `/health` says whether it is registered: `true` or `false`.
+pub const REGISTERED_HEADER: &str = "meros-registered";
+
 /// The least and the greatest version of the internal protocols that this build speaks.
 pub const PROTOCOL_MIN: u32 = 1;
 /// See [`PROTOCOL_MIN`].
@@ -41,11 +44,16 @@ pub const FETCH_AHEAD: &str = "fetch-ahead";
 /// The feature in the Hello of an agent that takes `RoutedTasks`, and of a master that sends them.
 pub const ROUTED_TASKS: &str = "routed-tasks";
 
+/// The feature in the Hello of a master that lets frameworks outside of namespaces run tasks as root.
+pub const ALLOWS_ROOT: &str = "allows-root";
+
 /// Begins the features in an agent's Hello that describe its container runtimes. The master passes them on to
 /// frameworks; see `Agent.runtimes` in `extension.proto`.
 pub const RUNTIME_PREFIX: &str = "runtime:";
 /// What the master adds to them while the agent's Docker daemon doesn't answer.
 pub const DOCKER_DOWN: &str = "docker-down";
+/// What the master adds to them while it presumes that the agent's host is dead.
+pub const HOST_DEAD: &str = "host-dead";
 /// The master cuts what follows that prefix to this length.
 pub const RUNTIME_FEATURE_CHARS_MAX: usize = 512;
 
