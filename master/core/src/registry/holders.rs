@@ -33,6 +33,11 @@ impl Holders {
         self.by_agent.get(agent).map(|(holder, _)| holder.as_str())
     }
 
+    /// Whether an agent has this holder. Looks at all of them.
+    pub fn has(&self, holder: &str) -> bool {
+        self.by_agent.values().any(|(bound, _)| bound == holder)
+    }
+
     pub fn revoked(&self) -> &Revoked {
         &self.revoked
     }

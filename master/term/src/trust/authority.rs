@@ -8,21 +8,16 @@ use bytes::Bytes;
 use meros_master_core::TrustOrder;
 use meros_master_core::registry::{FormerAuthority, JoinSecrets, REVOKED_FOR, Secret, Trust};
 use meros_runtime::tls::Party;
-use meros_runtime::tls::identity::Key;
+use meros_runtime::tls::identity::{CLOCK_SKEW, Key, LIFETIME};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm,
 };
 use time::OffsetDateTime;
 
-/// Lifetime of members' certificates: how long a member can be without a master before it has to
-/// join again.
-const MEMBER_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3_600);
 /// Longer than any cluster's lifetime.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(30 * 365 * 24 * 3_600);
-/// Tolerated clock difference between hosts.
-const CLOCK_SKEW: Duration = Duration::from_secs(24 * 3_600);
-const _: () = assert!(MEMBER_LIFETIME.as_secs() + CLOCK_SKEW.as_secs() < REVOKED_FOR.as_secs());
+const _: () = assert!(LIFETIME.as_secs() + CLOCK_SKEW.as_secs() < REVOKED_FOR.as_secs());
 /// Random bytes in a join token's secret.
 const SECRET_BYTES: usize = 20;
 
@@ -57,7 +52,7 @@ pub fn replacement(trust: &Trust) -> Result<TrustOrder, String> {
     bridge.use_authority_key_identifier_extension = true;
     let bridge = bridge.signed_by(&pair, &former).map_err(|error| error.to_string())?;
     let bridge = bridge.der().to_vec().into();
-    Ok(TrustOrder::Renew { certificate, key, bridge, good_for: MEMBER_LIFETIME + CLOCK_SKEW })
+    Ok(TrustOrder::Renew { certificate, key, bridge, good_for: LIFETIME + CLOCK_SKEW })
 }
 
 /// Creates an authority's certificate and key. The key is also returned in the form that signs.
@@ -105,14 +100,14 @@ pub(super) fn certify(
     let mut params = CertificateParams::new(subjects).map_err(|error| error.to_string())?;
     params.distinguished_name = named(party.subject());
     params.not_before = OffsetDateTime::from(now - CLOCK_SKEW);
-    params.not_after = OffsetDateTime::from(now + MEMBER_LIFETIME);
+    params.not_after = OffsetDateTime::from(now + LIFETIME);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
     params.use_authority_key_identifier_extension = true;
     let issuer = Issuer::new(authority(), pair(&trust.key.0)?);
     let certificate = params.signed_by(&point, &issuer).map_err(|error| error.to_string())?;
-    let until = (now + MEMBER_LIFETIME).duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let until = (now + LIFETIME).duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     // Certificates have a resolution of a second.
     let until = Duration::from_secs(until.as_secs());
     Ok(IssuedCertificate { certificate: certificate.der().to_vec(), until })

@@ -2,6 +2,9 @@
 //! Every master provides it.
 //!
 //! A server chooses its host names when it joins. An agent or gateway gets none, so no client can take it for a server.
+//!
+//! A member whose certificate isn't valid any more signs its request with the old key. With a token, an agent then
+//! stays the same holder, and so keeps its id. On a master's own host, that signature replaces the token.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -14,7 +17,8 @@ use meros_proto::versions;
 use meros_runtime::server::Connection;
 use meros_runtime::tls::Party;
 use meros_runtime::tls::certificate::{self, Certificate, holder_name};
-use meros_runtime::tls::enrol::AFTER_AUTHORITY;
+use meros_runtime::tls::enrol::{AFTER_AUTHORITY, PROOF};
+use meros_runtime::tls::identity::Authority;
 use meros_runtime::tls::token::Digest;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
@@ -74,6 +78,25 @@ impl EnrolmentService {
         Ok(is_holder.unwrap_or_else(|| shown.agent_name().as_deref() == Some(name)))
     }
 
+    /// The certificate whose key has signed `point`, unless it is revoked.
+    fn former_certificate(
+        &self,
+        trust: &Trust,
+        party: Party,
+        point: &[u8],
+        proof: &[u8],
+    ) -> Result<Option<Certificate>, Status> {
+        // Also the former authority after its time: the host may have been off since before its end.
+        let former = trust.former.as_ref().map(|former| former.certificate.to_vec());
+        let authority = Authority { certificate: trust.certificate.to_vec(), bridge: None, former };
+        let Ok(shown) = authority.verify_at_any_time(party, PROOF, point, proof) else {
+            return Ok(None);
+        };
+        let is_revoked =
+            self.read(|it| it.state().holders().revoked().contains_key(shown.holder()))?;
+        Ok((!is_revoked).then_some(shown))
+    }
+
     fn certify(
         &self,
         party: Party,
@@ -95,23 +118,41 @@ impl EnrolmentService {
 #[tonic::async_trait]
 impl Enrolment for EnrolmentService {
     async fn enrol(&self, request: Request<EnrolRequest>) -> Result<Response<Enrolled>, Status> {
-        let peer = request.extensions().get::<Connection>().map(|connection| connection.peer);
-        let EnrolRequest { hello, party, secret, key } = request.into_inner();
+        let connection = request.extensions().get::<Connection>();
+        let (peer, is_local) =
+            (connection.map(|it| it.peer), connection.is_some_and(|it| it.is_local));
+        let EnrolRequest { hello, party, secret, key, proof } = request.into_inner();
         versions::greeted(hello.as_ref()).map_err(Status::failed_precondition)?;
         let (trust, now) = (self.trust()?, SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
-        let party = Party::parse(&party).ok_or(BadToken::Invalid);
-        let party = party.and_then(|it| join_tokens::check(&trust, it, &secret, now).map(|()| it));
-        let party = party.map_err(|why| {
+        let refuse = |why: BadToken| {
             warn!(
                 ?peer,
                 expired = why == BadToken::Expired,
                 "refused a host with an invalid join token"
             );
             Status::permission_denied(why.to_string())
-        })?;
+        };
+        let party = Party::parse(&party).ok_or_else(|| refuse(BadToken::Invalid))?;
         let PublicKey { point, mut names } = checked(key)?;
+        let former = self.former_certificate(&trust, party, &point, &proof)?;
+        if let Err(why) = join_tokens::check(&trust, party, &secret, now) {
+            // A master signs its own certificates, so only a thief of its old key would ask here.
+            let former = former.as_ref().filter(|_| is_local && party != Party::Master);
+            let former = former.ok_or_else(|| refuse(why))?;
+            // Revocations are forgotten in time, so the agent must still be a member.
+            if party == Party::Agent
+                && !self.read(|it| it.state().holders().has(former.holder()))?
+            {
+                return Err(refuse(why));
+            }
+            names.retain(|name| former.has_name(name));
+        }
         match party {
-            Party::Agent => names = vec![holder_name(&certificate::holder_of(&point))],
+            Party::Agent => {
+                let holder = former
+                    .map_or_else(|| certificate::holder_of(&point), |it| it.holder().to_owned());
+                names = vec![holder_name(&holder)];
+            }
             Party::Gateway => names.clear(),
             _ => names.retain(|name| certificate::is_server_name(name)),
         }

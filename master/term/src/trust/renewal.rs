@@ -1,16 +1,17 @@
 //! Gets and renews this master's own certificate, once the cluster has an authority.
 
+use std::future::pending;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use meros_master_core::registry::Trust;
 use meros_runtime::tls::Party;
-use meros_runtime::tls::enrol::renewal_after;
+use meros_runtime::tls::enrol::until_due;
 use meros_runtime::tls::identity::{Authority, Identities, Identity, IdentityError, Key};
 use meros_runtime::tls::token::Digest;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::authority::{certify, former};
@@ -53,23 +54,27 @@ impl CertificateRenewer {
             if let (Some(trust), Some(identity)) = (&known, &*self.identity.borrow()) {
                 identity.share_sessions(&trust.key.0);
             }
-            let due = match (&known, &*self.identity.borrow()) {
-                (None, _) => Duration::MAX,
-                (Some(trust), Some(identity))
-                    if *identity.authority() == identity_authority(trust) =>
-                {
-                    let former = former(trust).map_or(Duration::MAX, |(_, left)| left);
-                    match !has_renewed && !has_names(identity, &self.names) {
-                        true => Duration::ZERO,
-                        false => renewal_after(identity).min(former),
+            let identity = self.identity.borrow().clone();
+            let due = async {
+                match (&known, &identity) {
+                    (None, _) => pending().await,
+                    (Some(trust), Some(identity))
+                        if *identity.authority() == identity_authority(trust) =>
+                    {
+                        let former = former(trust).map_or(Duration::MAX, |(_, left)| left);
+                        if has_renewed || has_names(identity, &self.names) {
+                            let _ = timeout(former, until_due(identity)).await;
+                        }
                     }
+                    // After a start the registry may be behind. Don't return to the previous authority.
+                    (Some(trust), Some(identity)) if is_predecessor(identity, trust) => {
+                        pending::<()>().await;
+                    }
+                    (Some(_), _) => {}
                 }
-                // After a start the registry may be behind. Don't return to the previous authority.
-                (Some(trust), Some(identity)) if is_predecessor(identity, trust) => Duration::MAX,
-                (Some(_), _) => Duration::ZERO,
             };
             let waited = tokio::select! {
-                () = sleep(due) => true,
+                () = due => true,
                 changed = trust.changed() => match changed {
                     Ok(()) => false,
                     Err(_) => return,

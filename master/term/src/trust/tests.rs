@@ -341,3 +341,24 @@ async fn a_role_client_keeps_its_connection_and_tells_plain_text_from_a_wrong_ce
     assert_eq!(ask(Party::Batch, &at).await.expect("its connection is open"), "Some(Master)");
     done.cancel();
 }
+
+#[test]
+fn a_signature_proves_an_earlier_certificate_only_of_this_cluster_and_role() {
+    let (trust, other) = (create_authority(), create_authority());
+    let (agent, authority) = (member(&trust, Party::Agent), identity_authority(&trust));
+    let proof = agent.sign("proof", b"key");
+    let holder = |party, key: &[u8], proof: &[u8]| {
+        authority
+            .verify_at_any_time(party, "proof", key, proof)
+            .ok()
+            .map(|it| it.holder().to_owned())
+    };
+    assert_eq!(holder(Party::Agent, b"key", &proof).as_deref(), Some(agent.certificate().holder()));
+    assert_eq!(holder(Party::Marathon, b"key", &proof), None);
+    assert_eq!(holder(Party::Agent, b"another key", &proof), None);
+    assert_eq!(
+        holder(Party::Agent, b"key", &member(&other, Party::Agent).sign("proof", b"key")),
+        None
+    );
+    assert_eq!(holder(Party::Agent, b"key", &[]), None);
+}

@@ -1,8 +1,9 @@
 //! Gets certificates from the masters: the first one with a join token, later ones with the
 //! previous certificate.
 
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use meros_proto::trust::enrolment_client::EnrolmentClient;
 use meros_proto::trust::{EnrolRequest, Enrolled, PublicKey, RenewRequest};
@@ -23,6 +24,9 @@ pub const AFTER_AUTHORITY: &str = "meros-after-authority";
 pub const REVOKED: &str = "its certificate was revoked when the agent was removed: start it with --join and a \
     token, as `meros master tokens` prints it";
 
+/// The purpose of the signature with which a host proves that it had a certificate.
+pub const PROOF: &str = "enrolment";
+
 /// How long a request with [`AFTER_AUTHORITY`] waits at one master, which may be cut off from the others.
 const AUTHORITY_WAIT_MAX: Duration = Duration::from_secs(600);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,6 +34,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Certificates are renewed this long before they expire. If no master is reachable for longer,
 /// hosts have to join again.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Timers don't notice that the clock is set, so the time of a renewal is computed again after this.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Loads the identity of a `party` in `path`, if there is one.
 ///
@@ -78,14 +84,20 @@ pub async fn enrol(
     invitation: &Invitation,
     names: &[String],
 ) -> Result<Identity, JoinError> {
+    enrol_after(None, party, invitation, names).await
+}
+
+/// As [`enrol`], for a host that may have a `former` certificate. An agent then keeps its id.
+pub(super) async fn enrol_after(
+    former: Option<&Identity>,
+    party: Party,
+    invitation: &Invitation,
+    names: &[String],
+) -> Result<Identity, JoinError> {
     let (token, mut masters) = (&invitation.token, invitation.masters().cycle());
     let (key, connector) = (Key::new(), MasterConnector::Joining(token.authority));
-    let request = EnrolRequest {
-        hello: Some(versions::hello()),
-        party: party.as_str().to_owned(),
-        secret: token.secret.clone(),
-        key: Some(PublicKey { point: key.public().into(), names: names.to_vec() }),
-    };
+    let request =
+        EnrolRequest { secret: token.secret.clone(), ..request(former, party, &key, names) };
     let mut was_logged = false;
     let enrolled = loop {
         let master = masters.next().unwrap_or_default();
@@ -108,6 +120,46 @@ pub async fn enrol(
     };
     // The token may name a previous authority.
     Ok(identity_of(key, enrolled)?.after([token.authority]))
+}
+
+/// Replaces a certificate that isn't valid any more without a token, which only a master on the same host does.
+///
+/// # Errors
+/// None of `masters` does: one line for the log.
+pub(super) async fn enrol_beside_master(
+    former: &Identity,
+    names: &[String],
+    masters: &[String],
+) -> Result<Identity, String> {
+    let (key, connector) = (Key::new(), MasterConnector::Joining(former.digest()));
+    let request = request(Some(former), former.certificate().party(), &key, names);
+    let mut why = "no master runs on this host".to_owned();
+    for master in masters.iter().filter(|master| is_on_this_host(master)) {
+        let enrolling = request_certificate(&connector, master, ANSWER_TIMEOUT, async |client| {
+            client.enrol(request.clone()).await
+        });
+        match enrolling.await {
+            Ok(enrolled) => return identity_of(key, enrolled).map_err(|error| error.to_string()),
+            Err(EnrolError::Permanent(error) | EnrolError::Temporary(error)) => why = error,
+        }
+    }
+    Err(why)
+}
+
+fn is_on_this_host(master: &str) -> bool {
+    master.parse().is_ok_and(|address: SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok())
+}
+
+/// Lacks the token's secret.
+fn request(former: Option<&Identity>, party: Party, key: &Key, names: &[String]) -> EnrolRequest {
+    let point = key.public();
+    EnrolRequest {
+        hello: Some(versions::hello()),
+        party: party.as_str().to_owned(),
+        secret: String::new(),
+        proof: former.map(|former| former.sign(PROOF, &point)).unwrap_or_default().into(),
+        key: Some(PublicKey { point: point.into(), names: names.to_vec() }),
+    }
 }
 
 /// Gets a new certificate with `names` from the first of `masters` that issues one.
@@ -160,10 +212,11 @@ async fn renew_at(
     Ok(renewed.after(identity.authorities()))
 }
 
-/// How long to wait before renewing a certificate.
-pub fn renewal_after(identity: &Identity) -> Duration {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    identity.until().saturating_sub(now).saturating_sub(RENEWAL_MARGIN)
+/// Returns when a certificate is to be renewed.
+pub async fn until_due(identity: &Identity) {
+    while let Some(left) = identity.time_left().and_then(|it| it.checked_sub(RENEWAL_MARGIN)) {
+        sleep(left.min(CLOCK_CHECK_INTERVAL)).await;
+    }
 }
 
 /// Each message is one line for the operator.

@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -23,6 +23,11 @@ use super::tickets::Tickets;
 use super::token::Digest;
 use super::{Party, framed};
 use crate::whole_file;
+
+/// Lifetime of members' certificates: how long a member can be without a master before it needs a token again.
+pub const LIFETIME: Duration = Duration::from_secs(90 * 24 * 3_600);
+/// Tolerated clock difference between hosts.
+pub const CLOCK_SKEW: Duration = Duration::from_secs(24 * 3_600);
 
 const PREFERRED: CipherSuite = CipherSuite::TLS13_AES_128_GCM_SHA256;
 
@@ -286,6 +291,13 @@ impl Identity {
     pub fn until(&self) -> Duration {
         self.until
     }
+
+    /// For how long the certificate is valid by this host's clock. `None`: it has expired, or was signed under a clock
+    /// that was ahead.
+    pub fn time_left(&self) -> Option<Duration> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.until.checked_sub(now).filter(|left| *left <= LIFETIME + CLOCK_SKEW)
+    }
 }
 
 impl Authority {
@@ -295,7 +307,7 @@ impl Authority {
     }
 
     /// The authorities whose members are trusted.
-    fn roots(&self) -> impl Iterator<Item = &Vec<u8>> {
+    pub(super) fn roots(&self) -> impl Iterator<Item = &Vec<u8>> {
         [&self.certificate].into_iter().chain(&self.former)
     }
 

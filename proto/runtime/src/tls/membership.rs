@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -16,6 +16,8 @@ use crate::backoff::Backoff;
 
 /// The pause after no master has renewed the certificate.
 const RETRY_DELAY: Duration = Duration::from_secs(3_600);
+/// The pauses while the role can do nothing, because its certificate isn't valid.
+const LAPSED_PAUSES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
 /// How long a master may lag behind the others.
 const LAG_MAX: Duration = Duration::from_secs(10);
 /// How long a member that has a certificate tries to get another one with its token.
@@ -55,8 +57,7 @@ impl Membership {
         };
         let certificate = identity.as_ref().map(Identity::certificate);
         let lacks_names = certificate.is_some_and(|it| !names.iter().all(|name| it.has_name(name)));
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let has_expired = identity.as_ref().is_some_and(|it| it.until() < now);
+        let has_lapsed = identity.as_ref().is_some_and(|it| it.time_left().is_none());
         names.extend(certificate.and_then(|it| it.agent_name()));
         let membership = Self(Arc::new(Inner {
             path: path.to_owned(),
@@ -66,11 +67,12 @@ impl Membership {
             names: Mutex::new(names),
             unnamed: Notify::new(),
         }));
-        if (lacks_names || has_expired)
+        // `keep` replaces a lapsed one.
+        if lacks_names
+            && !has_lapsed
             && let Err(why) = membership.rejoin().await
         {
-            let what = if has_expired { "has expired" } else { "lacks some of this host's names" };
-            warn!(why, "the certificate {what}");
+            warn!(why, "the certificate lacks some of this host's names");
         }
         Ok(membership)
     }
@@ -102,8 +104,9 @@ impl Membership {
     pub async fn rejoin(&self) -> Result<(), String> {
         let names = self.0.names.lock().await;
         let invitation = self.0.invitation.as_ref().ok_or("there is no token in --join")?;
-        let enrolling = timeout(REJOIN_TIMEOUT, enrol::enrol(self.0.party, invitation, &names));
-        let enrolled = enrolling.await.map_err(|_| "no master answers")?;
+        let former = self.identity();
+        let enrolling = enrol::enrol_after(former.as_deref(), self.0.party, invitation, &names);
+        let enrolled = timeout(REJOIN_TIMEOUT, enrolling).await.map_err(|_| "no master answers")?;
         self.replace(enrolled.map_err(|error| error.to_string())?)
     }
 
@@ -142,12 +145,14 @@ impl Membership {
             };
             if !is_old(&identity, &authority) {
                 tokio::select! {
-                    () = sleep(enrol::renewal_after(&identity)) => {}
+                    () = enrol::until_due(&identity) => {}
                     Ok(()) = authority.changed() => continue,
                     Ok(()) = identities.changed() => continue,
                 }
             }
-            if let Err(why) = self.renew(&masters()).await {
+            if identity.time_left().is_none() {
+                self.recover(&masters).await;
+            } else if let Err(why) = self.renew(&masters()).await {
                 warn!(why, "could not renew the certificate; trying until it works");
                 let _ = timeout(RETRY_DELAY, identities.changed()).await;
             } else if self.identity().is_some_and(|it| is_old(&it, &authority)) {
@@ -175,6 +180,27 @@ impl Membership {
             }
         };
         tokio::join!(following, self.keep(&masters, watch::channel(String::new()).1));
+    }
+
+    /// Returns when the certificate is valid again: it was replaced, or the clock was corrected.
+    async fn recover(&self, masters: impl Fn() -> Vec<String>) {
+        let (mut pauses, mut is_logged) = (LAPSED_PAUSES, false);
+        while let Some(lapsed) = self.identity().filter(|it| it.time_left().is_none()) {
+            let names = self.0.names.lock().await.clone();
+            let replaced = match enrol::enrol_beside_master(&lapsed, &names, &masters()).await {
+                Ok(identity) => self.replace(identity),
+                Err(_) => self.rejoin().await,
+            };
+            if let Err(why) = replaced
+                && !std::mem::replace(&mut is_logged, true)
+            {
+                warn!(
+                    why,
+                    "the certificate isn't valid at this host's time: correct the clock, or join with a new token"
+                );
+            }
+            sleep(pauses.next_pause()).await;
+        }
     }
 
     async fn renew(&self, masters: &[String]) -> Result<(), String> {

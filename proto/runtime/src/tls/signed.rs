@@ -5,12 +5,13 @@
 //! ```
 
 use ring::rand::SystemRandom;
+use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::{EndEntityCert, Error, KeyUsage};
 
 use super::Party;
 use super::certificate::Certificate;
-use super::identity::Identity;
+use super::identity::{Authority, Identity};
 
 /// A signature is malformed, of another message, or not by such a member of this cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -40,24 +41,75 @@ impl Identity {
         signer: Party,
         purpose: &str,
         message: &[u8],
-        mut blob: &[u8],
+        blob: &[u8],
     ) -> Result<(), InvalidSignature> {
-        let signature = take_part(&mut blob)?;
-        let der = CertificateDer::from(take_part(&mut blob)?);
-        let bridge = (!blob.is_empty()).then(|| take_part(&mut blob)).transpose()?;
-        let bridge = bridge.map(CertificateDer::from);
-        if !blob.is_empty() || Certificate::of(&der).is_none_or(|it| it.party() != signer) {
-            return Err(InvalidSignature);
-        }
-        let algorithm = webpki::ring::ECDSA_P256_SHA256;
-        let (roots, now, usage) = (&self.roots.roots, UnixTime::now(), KeyUsage::client_auth());
-        let check = || {
-            let certificate = EndEntityCert::try_from(&der)?;
-            let issuers = bridge.as_slice();
-            certificate.verify_for_usage(&[algorithm], roots, issuers, now, usage, None, None)?;
-            certificate.verify_signature(algorithm, &signed(purpose, message), signature)
+        let signature = Signature::parse(blob)?;
+        signature.signer(signer)?;
+        let verified = signature.verify(&self.roots, UnixTime::now(), &signed(purpose, message));
+        verified.map_err(|_| InvalidSignature)
+    }
+}
+
+impl Authority {
+    /// As [`Identity::verify`], but the signer's certificate may have expired, or be dated in the future. Returns it.
+    ///
+    /// # Errors
+    /// The signer has never been a member of that kind.
+    pub fn verify_at_any_time(
+        &self,
+        signer: Party,
+        purpose: &str,
+        message: &[u8],
+        blob: &[u8],
+    ) -> Result<Certificate, InvalidSignature> {
+        let (signature, message) = (Signature::parse(blob)?, signed(purpose, message));
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(self.roots().map(|root| root.clone().into()));
+        let verified = match signature.verify(&roots, UnixTime::now(), &message) {
+            Err(
+                Error::CertExpired { not_after: time, .. }
+                | Error::CertNotValidYet { not_before: time, .. },
+            ) => signature.verify(&roots, time, &message),
+            verified => verified,
         };
-        check().map_err(|_| InvalidSignature)
+        verified.map_err(|_| InvalidSignature).and_then(|()| signature.signer(signer))
+    }
+}
+
+/// The parts of what [`Identity::sign`] returns.
+struct Signature<'a> {
+    value: &'a [u8],
+    certificate: CertificateDer<'a>,
+    bridge: Option<CertificateDer<'a>>,
+}
+
+impl<'a> Signature<'a> {
+    fn parse(mut blob: &'a [u8]) -> Result<Self, InvalidSignature> {
+        let value = take_part(&mut blob)?;
+        let certificate = CertificateDer::from(take_part(&mut blob)?);
+        let bridge = (!blob.is_empty()).then(|| take_part(&mut blob)).transpose()?;
+        let signature = Self { value, certificate, bridge: bridge.map(CertificateDer::from) };
+        blob.is_empty().then_some(signature).ok_or(InvalidSignature)
+    }
+
+    fn signer(&self, party: Party) -> Result<Certificate, InvalidSignature> {
+        Certificate::of(&self.certificate).filter(|it| it.party() == party).ok_or(InvalidSignature)
+    }
+
+    fn verify(&self, roots: &RootCertStore, time: UnixTime, message: &[u8]) -> Result<(), Error> {
+        let (algorithm, usage) = (webpki::ring::ECDSA_P256_SHA256, KeyUsage::client_auth());
+        let certificate = EndEntityCert::try_from(&self.certificate)?;
+        let issuers = self.bridge.as_slice();
+        certificate.verify_for_usage(
+            &[algorithm],
+            &roots.roots,
+            issuers,
+            time,
+            usage,
+            None,
+            None,
+        )?;
+        certificate.verify_signature(algorithm, message, self.value)
     }
 }
 
