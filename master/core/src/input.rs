@@ -92,6 +92,8 @@ pub enum Input {
     },
     /// The heartbeats of the agent's host have stopped.
     AgentSuspected { agent: AgentId },
+    /// They have stopped for long, and the host answers no probe.
+    AgentHostDead { agent: AgentId },
     /// The agent shuts down and won't come back.
     AgentUnregister { link: LinkRef, reason: String },
     /// Data from an executor to its scheduler. Best effort, as in Mesos.

@@ -54,7 +54,7 @@ use std::sync::Arc;
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::time::{Mono, Now, Timestamp};
 
-pub use agents::{DrainOrder, DrainWait, RemainingTask};
+pub use agents::{DrainOrder, DrainWait, Duplicate, RemainingTask};
 pub use arena::{AgentIx, Dense, FrameworkIx};
 pub use config::Config;
 pub use constraints::{ConstraintError, OfferConstraints, PatternError, PatternLimits};
@@ -233,6 +233,7 @@ impl Core for Master {
             }
             Input::AgentPong { link, sequence } => self.pong(now, link, sequence, out),
             Input::AgentSuspected { agent } => self.suspect(now, &agent, out),
+            Input::AgentHostDead { agent } => self.presume_host_dead(agent, out),
             Input::AgentUnregister { link, reason } => self.unregister(now, link, reason, out),
             Input::AgentExecutorMessage { link, framework, executor, data } => {
                 self.executor_message(link, &framework, executor, data, out);

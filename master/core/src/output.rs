@@ -340,6 +340,9 @@ pub enum Notice {
     AgentDisconnected {
         agent: AgentId,
     },
+    AgentHostDead {
+        agent: AgentId,
+    },
     /// The agent missed too many pings.
     AgentUnreachable {
         agent: AgentId,
@@ -402,6 +405,7 @@ impl Notice {
             | Self::UpdateDropped { .. } => Level::Info,
             Self::SubscribeRefused { .. }
             | Self::AgentRefused { .. }
+            | Self::AgentHostDead { .. }
             | Self::AgentUnreachable { .. }
             | Self::OperationRejected { .. }
             | Self::AgentMessageDropped { .. } => Level::Warn,
@@ -439,6 +443,9 @@ impl fmt::Display for Notice {
                 write!(f, "refused the agent on {hostname}: {reason}")
             }
             Self::AgentDisconnected { agent } => write!(f, "agent {agent} disconnected"),
+            Self::AgentHostDead { agent } => {
+                write!(f, "the host of agent {agent} is presumed dead")
+            }
             Self::AgentUnreachable { agent } => write!(f, "agent {agent} is unreachable"),
             Self::AgentDraining { agent } => write!(f, "draining agent {agent}"),
             Self::AgentDrained { agent } => write!(f, "agent {agent} is drained"),

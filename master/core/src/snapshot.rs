@@ -13,7 +13,7 @@ use meros_proto::resources::{Quantities, Resources, Role};
 use meros_proto::time::{Now, Timestamp};
 
 use crate::Master;
-use crate::agents::{RemainingTask, remaining_tasks};
+use crate::agents::{Duplicate, RemainingTask, remaining_tasks};
 use crate::demand::UnmetDemand;
 use crate::frameworks::{Connection, Framework};
 use crate::input::SchedulerCall;
@@ -123,6 +123,7 @@ pub struct AgentView {
     pub used: Resources,
     /// Offered resources.
     pub offered: Resources,
+    pub duplicate: Option<Duplicate>,
 }
 
 /// An agent admitted before the master's start that hasn't re-registered yet.

@@ -11,6 +11,7 @@ use meros_proto::time::Timestamp;
 
 use crate::Out;
 use crate::agents::checkpoints::LostFrameworks;
+use crate::agents::duplicates::{Challenge, Duplicate};
 use crate::arena::{AgentIx, Arena, FrameworkIx};
 use crate::input::LinkRef;
 use crate::model::AgentSpec;
@@ -48,6 +49,9 @@ pub(crate) struct Agent {
     pub(crate) unconfirmed_executors: BTreeSet<(FrameworkIx, ExecutorId)>,
     /// Likewise: it was unreachable, and didn't report all tasks that became unreachable with it.
     pub(crate) has_unconfirmed_return: bool,
+    /// That of its last registration.
+    pub(crate) boot_id: String,
+    pub(crate) duplicate: Option<Duplicate>,
     /// Cached view; `None` after a change.
     view: Option<Arc<AgentView>>,
 }
@@ -65,6 +69,8 @@ pub(crate) struct Pings {
     pub(crate) confirmed: bool,
     /// Its host fell silent, and it has answered no ping since. It isn't offered meanwhile.
     pub(crate) is_suspect: bool,
+    /// Another boot has tried to register with its id, and it has answered no ping since.
+    pub(crate) challenge: Option<Challenge>,
 }
 
 /// All agents that registered with this master. Other admitted agents and unreachable ones are only
@@ -80,6 +86,8 @@ pub(crate) struct Agents {
     /// last.
     pub(crate) drain_checks: Vec<AgentIx>,
     pub(crate) lost_frameworks: LostFrameworks,
+    /// Registered and awaited agents whose hosts are presumed dead.
+    pub(crate) dead_hosts: BTreeSet<AgentId>,
 }
 
 impl Agent {
@@ -102,6 +110,8 @@ impl Agent {
             unconfirmed_operations: BTreeSet::new(),
             unconfirmed_executors: BTreeSet::new(),
             has_unconfirmed_return: false,
+            boot_id: String::new(),
+            duplicate: None,
             view: None,
         }
     }
@@ -128,6 +138,7 @@ impl Agents {
             disconnected: BTreeSet::new(),
             drain_checks: Vec::new(),
             lost_frameworks: LostFrameworks::default(),
+            dead_hosts: BTreeSet::new(),
         }
     }
 
@@ -206,6 +217,7 @@ impl Agents {
         self.disconnected.remove(&index);
         let agent = self.all.remove(index)?;
         self.by_id.remove(&agent.id);
+        self.dead_hosts.remove(&agent.id);
         Some(agent)
     }
 
@@ -253,5 +265,6 @@ fn view_of(agent: &Agent, registry: &State) -> AgentView {
         reregistered: agent.reregistered,
         used: agent.used.clone(),
         offered: agent.offered.clone(),
+        duplicate: agent.duplicate,
     }
 }

@@ -3,7 +3,7 @@
 use meros_proto::ids::AgentId;
 
 use crate::model::AgentSpec;
-use crate::registry::ops::AgentBound;
+use crate::registry::ops::{AgentBound, AgentLocated, Location};
 use crate::{Master, Out};
 
 impl Master {
@@ -13,12 +13,17 @@ impl Master {
         holder.is_some_and(|holder| Some(holder) != spec.holder.as_deref())
     }
 
-    /// Binds a registered agent, unless it is bound or has no certificate.
+    /// Binds a registered agent and records where it is, unless it has no certificate.
     pub(super) fn bind_agent(&mut self, id: &AgentId, out: &mut Out) {
         let agent = self.agents.by_id.get(id).and_then(|index| self.agents.get(*index));
-        let Some(holder) = agent.and_then(|agent| agent.spec.holder.clone()) else { return };
+        let Some(spec) = agent.map(|agent| &agent.spec) else { return };
+        let Some(holder) = spec.holder.clone() else { return };
+        let location = Location { hostname: spec.hostname.to_string(), ip: spec.ip_text() };
         // Also rejected while there are masters of earlier releases: `bind_agents` follows then.
         let _ = self.registry.propose(AgentBound { agent: id.clone(), holder }, out);
+        if self.registry.state().location(id) != Some(&location) {
+            let _ = self.registry.propose(AgentLocated { agent: id.clone(), location }, out);
+        }
     }
 
     /// Binds the agents that registered before the cluster's version allowed it.

@@ -113,6 +113,7 @@ impl Master {
             return Err(Refusal::NoSuchAgent);
         }
         self.settlement_of(id).into_iter().for_each(|effect| out.effect(effect));
+        self.agents.dead_hosts.remove(id);
         self.record(AgentGone { agent: id.clone(), at: now.wall }, out);
         out.effect(Effect::Notice(Notice::AgentGone { agent: id.clone() }));
         match self.agents.by_id.get(id).copied() {

@@ -46,7 +46,16 @@ struct Rejection {
 impl Master {
     pub(crate) fn register_agent(&mut self, now: Now, register: AgentRegister, out: &mut Out) {
         let AgentRegister {
-            link, agent_id, spec, tasks, frameworks, operations, executors, ..
+            caller,
+            link,
+            agent_id,
+            spec,
+            boot_id,
+            tasks,
+            frameworks,
+            operations,
+            executors,
+            ..
         } = register;
         if self.agents.on_link(link).is_some() {
             self.drop_agent_message(link, "Register", "the link is registered already", out);
@@ -55,12 +64,22 @@ impl Master {
         if let Some(rejection) = self.rejection(agent_id.as_ref(), &spec) {
             return refuse(link, &spec, rejection, out);
         }
+        let rival = (&*boot_id, caller.peer.map(|peer| peer.ip()));
+        if let Some(reason) =
+            agent_id.as_ref().and_then(|id| self.duplicate_error(now, id, rival, out))
+        {
+            return refuse(link, &spec, Rejection { reason, must_shut_down: false }, out);
+        }
         let settlement = agent_id.as_ref().and_then(|id| self.settlement_of(id));
         let registration = match agent_id {
             Some(id) => self.reregister(now, id, spec, link, out),
             None => self.new_agent(now, spec, link, out),
         };
         self.bind_agent(&registration.id, out);
+        self.agents.dead_hosts.remove(&registration.id);
+        if let Some(agent) = self.agents.get_mut(registration.index) {
+            agent.boot_id = boot_id;
+        }
         self.timers.set(Timer::Ping(registration.index), now.mono + self.config.ping_interval);
 
         let removed_frameworks = self.removed_among(&tasks, &frameworks, &operations);

@@ -85,13 +85,31 @@ impl Master {
         self.stop_offering(now, index, out);
     }
 
+    /// Tells frameworks that they needn't wait until the agent is unreachable. An answer since the probe prevails.
+    pub(crate) fn presume_host_dead(&mut self, agent: AgentId, out: &mut Out) {
+        let is_silent = match self.agents.by_id.get(&agent).and_then(|it| self.agents.get(*it)) {
+            Some(known) => known.link.is_none() || known.pings.is_suspect,
+            None => self.awaits_agent(&agent),
+        };
+        if is_silent && self.agents.dead_hosts.insert(agent.clone()) {
+            self.agent_feed.mark(&agent);
+            out.effect(Effect::Notice(Notice::AgentHostDead { agent }));
+        }
+    }
+
     /// An agent answered a ping. A late answer to an earlier ping is a sign of life too.
     pub(crate) fn pong(&mut self, now: Now, link: LinkRef, sequence: u64, out: &mut Out) {
         let Some((index, agent)) = self.agents.on_link(link) else {
             return self.drop_agent_message(link, "Pong", "its link is not registered", out);
         };
         let suspect = agent.pings.is_suspect.then(|| agent.id.clone());
+        let challenge = agent.pings.challenge;
         self.cancel_unreachable(index);
+        if let Some((challenge, agent)) =
+            challenge.and_then(|it| Some((it, self.agents.get_mut(index)?)))
+        {
+            (agent.duplicate, agent.pings.challenge) = (Some(challenge.rival), None);
+        }
         if let Some(pings) = self.agents.pings_mut(index) {
             pings.missed = 0;
             pings.unanswered = sequence < pings.sequence;
@@ -99,6 +117,7 @@ impl Master {
             pings.is_suspect = false;
         }
         if let Some(id) = suspect {
+            self.agents.dead_hosts.remove(&id);
             self.agent_feed.mark(&id);
             self.offer_if_active(now, index);
         }
@@ -142,6 +161,7 @@ impl Master {
 
     pub(super) fn record_unreachable(&mut self, now: Now, agent: AgentId, out: &mut Out) {
         self.settlement_of(&agent).into_iter().for_each(|effect| out.effect(effect));
+        self.agents.dead_hosts.remove(&agent);
         self.record(AgentUnreachable { agent: agent.clone(), since: now.wall }, out);
         out.effect(Effect::Notice(Notice::AgentUnreachable { agent }));
         self.counters.agent_unreachable += 1;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use meros_proto::extension::agent::State as AgentState;
 use meros_proto::extension::{self, event};
 use meros_proto::ids::AgentId;
-use meros_proto::versions::DOCKER_DOWN;
+use meros_proto::versions::{DOCKER_DOWN, HOST_DEAD};
 
 use crate::Out;
 use crate::agents::{Agents, labelled_info};
@@ -122,5 +122,6 @@ fn entry(id: &AgentId, agents: &Agents, registry: &State) -> extension::Agent {
     let mut runtimes = agent.map(|agent| agent.spec.runtimes.clone()).unwrap_or_default();
     runtimes.extend(agent.filter(|it| it.spec.docker_down).map(|_| DOCKER_DOWN.to_owned()));
     runtimes.extend(agent.iter().flat_map(|it| &it.spec.docker_inventory).cloned());
+    runtimes.extend(agents.dead_hosts.contains(id).then(|| HOST_DEAD.to_owned()));
     extension::Agent { id: id.to_string(), state: state.into(), agent_info, runtimes }
 }

@@ -9,11 +9,12 @@ use meros_proto::record::{BadRecord, Record, RecordKind};
 use crate::registry::field::{Field, Fields};
 use crate::registry::ops::{
     AgentAdmitted, AgentBound, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled,
-    AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed,
-    ClusterCreated, ClusterVersionRaised, DrainFinished, DrainStarted, DrainStartedUntil,
-    DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed, JoinSecretsChanged,
-    MachinesDown, MachinesUp, MaintenanceScheduled, PriorityClassSet, QuotaRemoved, QuotasSet,
-    RecoveryKeySet, RemovedFrameworksTrimmed, TrustEstablished, UnreachableTrimmed, WeightsSet,
+    AgentLocated, AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable,
+    AuthorityRenewed, ClusterCreated, ClusterVersionRaised, DrainFinished, DrainStarted,
+    DrainStartedUntil, DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed,
+    JoinSecretsChanged, MachinesDown, MachinesUp, MaintenanceScheduled, PriorityClassSet,
+    QuotaRemoved, QuotasSet, RecoveryKeySet, RemovedFrameworksTrimmed, TrustEstablished,
+    UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{Rejected, State};
 
@@ -147,6 +148,7 @@ operations! {
     30 DrainStartedUntil,
     31 AgentBound,
     32 RecoveryKeySet,
+    33 AgentLocated,
 }
 
 impl Op {

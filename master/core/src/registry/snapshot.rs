@@ -18,6 +18,8 @@ const WITH_LABELS: u16 = 3;
 const LAYOUT_4: u16 = 4;
 /// As [`LAYOUT_4`], with the holders of certificates and the recovery key after the priority classes.
 const LAYOUT_5: u16 = 5;
+/// As [`LAYOUT_5`], with the locations of agents after the recovery key.
+const LAYOUT_6: u16 = 6;
 
 field_struct!(State {
     cluster,
@@ -31,7 +33,7 @@ field_struct!(State {
     quotas,
     maintenance,
     trust,
-} without labels, priority_classes, holders, recovery_key);
+} without labels, priority_classes, holders, recovery_key, locations);
 
 impl<T: Field> Field for Arc<T> {
     fn put(&self, out: &mut Vec<u8>) {
@@ -50,6 +52,7 @@ impl State {
     /// The record type of this state's snapshot in a log.
     pub fn snapshot_kind(&self) -> RecordKind {
         let version = match self.labels.is_empty() {
+            _ if !self.locations.is_empty() => LAYOUT_6,
             _ if self.holders != Holders::default() || self.recovery_key.is_some() => LAYOUT_5,
             _ if self.needs_layout_4() => LAYOUT_4,
             false => WITH_LABELS,
@@ -80,6 +83,9 @@ impl State {
             self.holders.put(&mut bytes);
             self.recovery_key.put(&mut bytes);
         }
+        if version >= LAYOUT_6 {
+            self.locations.put(&mut bytes);
+        }
         self.put(&mut bytes);
         if let Some(former) = self.trust.as_ref().and_then(|trust| trust.former.as_ref()) {
             former.put(&mut bytes);
@@ -96,7 +102,7 @@ impl State {
         let without_trust = [bytes, &[0]].concat();
         let bytes = match (kind.number, kind.version) {
             (NUMBER, 1) => &without_trust,
-            (NUMBER, FORMAT | WITH_LABELS | LAYOUT_4 | LAYOUT_5) => bytes,
+            (NUMBER, FORMAT | WITH_LABELS | LAYOUT_4 | LAYOUT_5 | LAYOUT_6) => bytes,
             _ => return Err(BadRecord::Unknown(kind)),
         };
         let mut fields = Fields::new(kind, bytes);
@@ -104,7 +110,9 @@ impl State {
         let classes = (kind.version >= LAYOUT_4).then(|| Field::take(&mut fields)).transpose()?;
         let added = (kind.version >= LAYOUT_5).then(|| Field::take(&mut fields)).transpose()?;
         let (holders, recovery_key) = added.unwrap_or_default();
+        let locations = (kind.version >= LAYOUT_6).then(|| Field::take(&mut fields)).transpose()?;
         let mut state = Self {
+            locations: locations.unwrap_or_default(),
             labels: labels.unwrap_or_default(),
             priority_classes: classes.unwrap_or_default(),
             holders,

@@ -10,6 +10,7 @@ use meros_proto::resources::Role;
 use meros_proto::time::Timestamp;
 
 use crate::registry::field::field_struct;
+use crate::registry::ops::Location;
 use crate::registry::timestamped_map::TimestampedMap;
 use crate::registry::{
     Activity, AdmittedAgent, Holders, Maintenance, Op, PriorityClass, Quota, Rejected, Trust,
@@ -41,6 +42,7 @@ pub struct State {
     pub(super) priority_classes: BTreeMap<String, PriorityClass>,
     pub(super) holders: Holders,
     pub(super) recovery_key: Option<Bytes>,
+    pub(super) locations: BTreeMap<AgentId, Location>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +69,11 @@ impl State {
     /// The labels of an agent, if it has any.
     pub fn labels(&self, agent: &AgentId) -> Option<&BTreeMap<String, String>> {
         self.labels.get(agent)
+    }
+
+    /// Where an agent with a certificate was last.
+    pub fn location(&self, agent: &AgentId) -> Option<&Location> {
+        self.locations.get(agent)
     }
 
     /// The state after applying these operations to an empty one.

@@ -29,7 +29,7 @@ pub(super) fn events(seen: &Effects, scheduler: &Scheduler) -> Vec<Message> {
         .collect()
 }
 
-fn listed(seen: &Effects, scheduler: &Scheduler) -> Vec<extension::Agent> {
+pub(super) fn listed(seen: &Effects, scheduler: &Scheduler) -> Vec<extension::Agent> {
     let lists = events(seen, scheduler).into_iter().filter_map(|message| match message {
         Message::Agents(list) => Some(list.agents),
         _ => None,

@@ -82,7 +82,7 @@ impl AgentSpec {
     }
 
     /// The IP address as text; empty if it is unknown.
-    pub(crate) fn ip_text(&self) -> String {
+    pub fn ip_text(&self) -> String {
         self.ip().map(|ip| ip.to_string()).unwrap_or_default()
     }
 

@@ -54,6 +54,7 @@ impl Operation for AgentRemoved {
     fn apply(&self, state: &mut State) {
         state.admitted.remove(&self.agent);
         state.labels.remove(&self.agent);
+        state.locations.remove(&self.agent);
         state.holders.unbind(&self.agent);
     }
 }

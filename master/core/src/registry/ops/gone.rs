@@ -31,6 +31,7 @@ impl Operation for AgentGone {
     fn apply(&self, state: &mut State) {
         state.admitted.remove(&self.agent);
         state.labels.remove(&self.agent);
+        state.locations.remove(&self.agent);
         state.unreachable.remove(&self.agent);
         state.holders.revoke(&self.agent, self.at, |other| state.admitted.contains_key(other));
         state.gone.insert(self.agent.clone(), self.at, ());

@@ -14,6 +14,7 @@ mod unreachable;
 mod activity;
 mod drain;
 mod labels;
+mod location;
 
 mod framework;
 
@@ -34,6 +35,7 @@ pub use framework::FrameworkRemoved;
 pub use gone::AgentGone;
 pub use ids::{AgentIdsTaken, FrameworkIdsTaken};
 pub use labels::AgentLabelled;
+pub use location::{AgentLocated, Location};
 pub use maintenance::{MachinesDown, MachinesUp, MaintenanceScheduled};
 pub use priority_class::PriorityClassSet;
 pub use quota::{QuotaRemoved, QuotasSet};

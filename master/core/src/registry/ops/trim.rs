@@ -51,6 +51,7 @@ impl Operation for UnreachableTrimmed {
             state.admitted.contains_key(agent) || state.unreachable.get(agent).is_some()
         };
         state.labels.retain(|agent, _| is_known(agent));
+        state.locations.retain(|agent, _| is_known(agent));
         state.holders.retain(is_known);
     }
 }

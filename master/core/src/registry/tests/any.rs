@@ -13,11 +13,12 @@ use proptest::prelude::*;
 
 use crate::registry::ops::{
     AgentAdmitted, AgentBound, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled,
-    AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable, AuthorityRenewed,
-    ClusterCreated, ClusterVersionRaised, DrainFinished, DrainStarted, DrainStartedUntil,
-    DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed, JoinSecretsChanged,
-    MachinesDown, MachinesUp, MaintenanceScheduled, PriorityClassSet, QuotaRemoved, QuotasSet,
-    RemovedFrameworksTrimmed, TrustEstablished, UnreachableTrimmed, WeightsSet,
+    AgentLocated, AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable,
+    AuthorityRenewed, ClusterCreated, ClusterVersionRaised, DrainFinished, DrainStarted,
+    DrainStartedUntil, DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed,
+    JoinSecretsChanged, Location, MachinesDown, MachinesUp, MaintenanceScheduled, PriorityClassSet,
+    QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, TrustEstablished, UnreachableTrimmed,
+    WeightsSet,
 };
 use crate::registry::{
     DrainConfig, JoinSecrets, MachineId, Op, PriorityClass, Quota, Secret, Trust, Unavailability,
@@ -73,6 +74,9 @@ fn activity_op() -> impl Strategy<Value = Op> {
         agent().prop_map(|agent| DrainFinished { agent }.into()),
         (agent(), proptest::collection::btree_map("[ab]", "[xy]", 0..2))
             .prop_map(|(agent, labels)| AgentLabelled { agent, labels }.into()),
+        (agent(), "[hk]").prop_map(|(agent, ip)| {
+            AgentLocated { agent, location: Location { hostname: "host".to_owned(), ip } }.into()
+        }),
         (agent(), "[hk]").prop_map(|(agent, holder)| AgentBound { agent, holder }.into()),
         agent().prop_map(|agent| DrainStopped { agent }.into()),
     ]

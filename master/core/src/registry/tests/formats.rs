@@ -62,7 +62,7 @@ fn records_of_newer_releases_are_refused() {
         let unknown = RecordKind { number, version: 1 };
         assert!(matches!(Op::decode(unknown, &[]), Err(BadRecord::Unknown(_))), "{number}");
     }
-    let newer = RecordKind { version: State::SNAPSHOT.version + 4, ..State::SNAPSHOT };
+    let newer = RecordKind { version: State::SNAPSHOT.version + 5, ..State::SNAPSHOT };
     let bytes = State::default().encode();
     assert!(matches!(State::decode(newer, &bytes), Err(BadRecord::Unknown(_))));
 }
@@ -116,5 +116,16 @@ fn a_snapshot_with_holders_and_a_recovery_key_can_be_read() {
     );
     assert!(state.holders().revoked().contains_key("revoked"));
     assert_eq!(state.recovery_key().map(|it| &it[..]), Some(&[9; 32][..]));
+    assert_eq!((state.snapshot_kind(), &state.encode()[..]), (kind, &sample[..]));
+}
+
+#[test]
+fn a_snapshot_with_the_location_of_an_agent_can_be_read() {
+    let kind = RecordKind { version: 6, ..State::SNAPSHOT };
+    let sample = include_bytes!("../../../../../tests/formats/0.4.0/registry-snapshot-6");
+    let state = State::decode(kind, sample).expect("it is known");
+    let location =
+        state.location(&AgentId::parse("c-S1").expect("a valid id")).expect("it has one");
+    assert_eq!((&*location.hostname, &*location.ip), ("db.example.com", "10.0.0.2"));
     assert_eq!((state.snapshot_kind(), &state.encode()[..]), (kind, &sample[..]));
 }
