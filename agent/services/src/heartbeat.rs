@@ -1,10 +1,11 @@
-//! Tells the masters every second that this host is alive, and which frontends it couldn't open.
+//! Tells the masters every second that this host is alive, what its clock shows, and which frontends it couldn't open.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use meros_proto::services::{FailedFrontend, Heartbeat, WatchRequest};
 use meros_runtime::spawn::spawn;
+use meros_runtime::tls::identity::Identities;
 use meros_services::liveness::HEARTBEAT_INTERVAL;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -28,11 +29,21 @@ impl Heartbeats {
     }
 
     /// Sends them over a stream until the handle is dropped. A change is sent at once.
-    pub(crate) fn send_over(&self, requests: mpsc::Sender<WatchRequest>) -> AbortOnDropHandle<()> {
+    pub(crate) fn send_over(
+        &self,
+        requests: mpsc::Sender<WatchRequest>,
+        identities: Identities,
+    ) -> AbortOnDropHandle<()> {
         let mut current = self.0.subscribe();
         AbortOnDropHandle::new(spawn(async move {
             while let Ok(permit) = requests.reserve().await {
-                let heartbeats = vec![current.borrow_and_update().clone()];
+                let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+                let until = identities.borrow().as_ref().map(|identity| identity.until());
+                let heartbeats = vec![Heartbeat {
+                    sent_ms: now.as_millis().try_into().unwrap_or_default(),
+                    certificate_until: until.unwrap_or_default().as_secs(),
+                    ..current.borrow_and_update().clone()
+                }];
                 permit.send(WatchRequest { heartbeats, ..WatchRequest::default() });
                 if let Ok(Err(_)) = timeout(HEARTBEAT_INTERVAL, current.changed()).await {
                     return;

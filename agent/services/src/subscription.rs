@@ -149,8 +149,10 @@ impl MasterStream<Masters> for Subscription {
         pauses.reset();
         (*master, *is_reported) = (session.master.clone(), false);
         directory.set_connected(true);
-        let _beating =
-            session.first.takes_heartbeats.then(|| heartbeats.send_over(session.requests.clone()));
+        let _beating = session
+            .first
+            .takes_heartbeats
+            .then(|| heartbeats.send_over(session.requests.clone(), to.identities.clone()));
         let failure = tokio::select! {
             failure = follow(session, request, directory, wanted, updates) => failure,
             () = is_lost(master, &mut lost_leader) => Status::unavailable("another master leads"),

@@ -9,6 +9,7 @@ use meros_master_core::Input;
 use meros_master_term::Term;
 use meros_master_term::connections::Connections;
 use meros_master_term::log::raft::Membership;
+use meros_master_term::objects::Objects;
 use meros_master_term::watchers::{ChangeEvent, Watch};
 use meros_proto::ids::{AgentId, FrameworkId};
 use meros_proto::services::Update;
@@ -31,6 +32,8 @@ use super::hub_state::{Order, SOURCE_HEARTBEAT};
 const UPDATE_INTERVAL: Duration = Duration::from_millis(5);
 /// Changes that may wait, such as those of all agents that return to a new leader.
 const BACKLOG_MAX: usize = 1 << 21;
+/// Batches of overdue agents that may wait for their probes.
+const OVERDUE_BATCHES_MAX: usize = 4;
 const CHANGES_AT_ONCE: usize = 8_192;
 const REPORTS_MAX: usize = 256;
 /// Each takes a thread for as long as the host's resolver needs.
@@ -39,6 +42,7 @@ const LOOKUPS_MAX: usize = 4;
 struct Feed {
     hub: Hub,
     inbox: Inbox<Input>,
+    objects: Objects,
     connections: Arc<Connections>,
     /// This master's address.
     address: SocketAddr,
@@ -73,6 +77,7 @@ pub fn start_feed(term: &Term, hub: Hub) -> Reports {
     let feed = Feed {
         hub,
         inbox: term.inbox.clone(),
+        objects: term.objects.clone(),
         connections: Arc::clone(&term.connections),
         address: term.identity.address,
         membership: term.masters.membership(),
@@ -90,7 +95,10 @@ impl Feed {
         // The agents bound the queue: each is named once when it falls silent.
         let (suspects, silent) = mpsc::unbounded_channel();
         let _reporting = AbortOnDropHandle::new(spawn(report_suspects(silent, self.inbox.clone())));
-        let lead = HeartbeatOrder::Lead(Leading { ended, pages, suspects });
+        let (overdue, to_probe) = mpsc::channel(OVERDUE_BATCHES_MAX);
+        let probing = crate::dead_hosts::report(to_probe, self.objects.clone(), self.inbox.clone());
+        let _probing = AbortOnDropHandle::new(spawn(probing));
+        let lead = HeartbeatOrder::Lead(Leading { ended, pages, suspects, overdue });
         self.hub.send(Order::Heartbeats(lead)).await;
         let watcher = self.connections.own_watcher();
         let mut deriver = Box::<Deriver>::default();

@@ -1,7 +1,7 @@
 //! Agents' heartbeats at a master: a standby passes them on, and the leader judges them.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use meros_proto::ids::AgentId;
@@ -48,6 +48,8 @@ pub struct Leading {
     pub pages: Changes,
     /// Gets each agent that falls silent.
     pub suspects: mpsc::UnboundedSender<AgentId>,
+    /// Gets the agents whose hosts may be dead, again every few seconds.
+    pub overdue: mpsc::Sender<Vec<(String, SocketAddr)>>,
 }
 
 pub(super) struct Heartbeats {
@@ -113,7 +115,7 @@ impl Heartbeats {
     /// Returns the changes of endpoints whose hosts fell silent or returned.
     pub(super) fn end_turn(&mut self, table: &mut Table) -> Vec<Applied> {
         let arrived = std::mem::take(&mut *self.arrivals.lock()).into_values();
-        let Some(Leading { pages, suspects, .. }) = &self.leading else {
+        let Some(Leading { pages, suspects, overdue, .. }) = &self.leading else {
             if let Some(requests) = &self.to_leader {
                 pass_on(arrived, requests);
             }
@@ -123,6 +125,10 @@ impl Heartbeats {
         let applied = self.liveness.judge(table);
         for of_agent in &applied {
             announce(of_agent, suspects);
+        }
+        if let Some(agents) = Some(self.liveness.take_overdue()).filter(|it| !it.is_empty()) {
+            // If the probes lag, these agents are named again.
+            let _ = overdue.try_send(agents);
         }
         if self.liveness.take_news() {
             pages.notify();

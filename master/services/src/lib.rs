@@ -29,9 +29,11 @@
 //! marks a silent agent's endpoints as suspect (`proto/model/services/src/liveness.rs`), and each balancer decides
 //! whether its service can spare them. The core is told too, and doesn't offer the agent until it answers a further
 //! ping, so a false suspicion ends by itself. Heartbeats also carry the ports that an agent couldn't open.
+//! After a longer silence [`dead_hosts`] probes the host, and the core tells frameworks that it is dead.
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
+mod dead_hosts;
 mod heartbeats;
 mod hub;
 mod hub_state;

@@ -10,7 +10,7 @@ mod keyring;
 mod namespace;
 mod network;
 mod pause;
-mod quota_policy;
+mod policy;
 mod route;
 mod secret;
 mod secret_claim;
@@ -26,8 +26,11 @@ use meros_master_secrets::Secrets;
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_master_term::request::SHORT_BODY_BYTES_MAX;
 use meros_objects::kinds::backup::{Backup, ClusterBackup};
+use meros_objects::kinds::host_policy::HostPolicy;
+use meros_objects::kinds::quota_policy::QuotaPolicy;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::{Key, Kind, Object, Spec};
+use meros_proto::cluster_version::Gate;
 
 /// The result of a controller's step that may wait.
 pub(crate) type Later<'a, T> = BoxFuture<'a, Result<T, ObjectError>>;
@@ -101,7 +104,8 @@ pub(crate) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(network::Hosts),
         Box::new(cluster_version::ClusterVersions),
         Box::new(domain::Domains),
-        Box::new(quota_policy::QuotaPolicies),
+        Box::new(policy::Policies(QuotaPolicy::KIND, Gate::QuotaEnforcement)),
+        Box::new(policy::Policies(HostPolicy::KIND, Gate::HostPolicy)),
         Box::new(route::Routes),
         Box::new(certificate::Certificates(Arc::clone(secrets))),
         Box::new(acme::Accounts(Arc::clone(secrets))),

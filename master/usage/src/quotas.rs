@@ -10,14 +10,13 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use meros_api::usage::{NamespaceUse, Problem, VolumeUse};
 use meros_link::usage as link;
 use meros_link::usage::{AgentSamples, NamespaceLimits, NamespaceSample, Policy, VolumeLimits};
 use meros_master_core::Snapshot;
 use meros_master_core::registry::PriorityClass;
-use meros_master_term::objects::{ObjectError, Objects};
+use meros_master_term::objects::Objects;
 use meros_namespaces::{Burst, Namespace, memory_victims};
 use meros_objects::kinds::namespace::of_role;
 use meros_objects::kinds::quota_policy::QuotaPolicy;
@@ -26,15 +25,12 @@ use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, Spec, Table};
 use meros_proto::cluster_version::Gate;
 use meros_proto::task_state::holds_resources;
-use serde_json::json;
-use tracing::warn;
 
 use super::rights::Rights;
 
 const NOT_ENFORCED: &str = "`meros quota enforce on` would stop that";
 /// Of one agent.
 const FINDINGS_MAX: usize = 64;
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The agents' latest samples without those of tasks, by their ids.
 pub(super) type Samples = HashMap<String, Arc<AgentSamples>>;
@@ -325,23 +321,8 @@ impl Quotas {
 
 /// Turns enforcement on, unless the cluster has a policy or can't store one.
 pub(super) async fn create_first_policy(objects: &Objects) {
-    objects.until_supported().await;
-    let key = Key::of::<QuotaPolicy>("", QuotaPolicy::NAME);
-    loop {
-        let created = objects.change(|transaction| {
-            let table = transaction.table;
-            if table.get(&key).is_none() && table.cluster_version().allows(Gate::QuotaEnforcement) {
-                let spec = json!(QuotaPolicy { enforce: true });
-                transaction.put(Object { key: key.clone(), spec, ..Object::default() });
-            }
-            Ok(())
-        });
-        match created.await {
-            Ok(_) => return,
-            Err(ObjectError::Unavailable(_)) => tokio::time::sleep(RETRY_PAUSE).await,
-            Err(error) => return warn!(%error, "cannot create the policy of --enforce-quotas"),
-        }
-    }
+    let policy = QuotaPolicy { enforce: true };
+    objects.create_policy(QuotaPolicy::NAME, policy, Gate::QuotaEnforcement).await;
 }
 
 /// 0 for a number that can't be a measurement.

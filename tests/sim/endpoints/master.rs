@@ -97,7 +97,9 @@ impl MasterTable {
         let feed = self.feed.get_or_insert_with(|| {
             let ended = CancellationToken::new();
             let (pages, suspects) = (<_>::default(), tokio::sync::mpsc::unbounded_channel().0);
-            let lead = HeartbeatOrder::Lead(Leading { ended: ended.clone(), pages, suspects });
+            let overdue = tokio::sync::mpsc::channel(1).0;
+            let lead =
+                HeartbeatOrder::Lead(Leading { ended: ended.clone(), pages, suspects, overdue });
             orders.push(Order::Heartbeats(lead));
             leads.watch(kernel);
             Feed::new(leads.term, ended.drop_guard())

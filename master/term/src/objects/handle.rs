@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_objects::Event;
-use meros_proto::cluster_version::ClusterVersion;
+use meros_objects::{Event, Key, Object, Spec};
+use meros_proto::cluster_version::{ClusterVersion, Gate};
 use meros_runtime::clock::Clock;
+use serde_json::json;
 use tokio::sync::{Mutex, broadcast};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
 
 use super::cache::{Cache, Contents};
 use super::error::ObjectError;
@@ -20,6 +22,7 @@ use crate::store::ReservedRows;
 const CLUSTER_VERSION_MIN: u32 = 5;
 /// How long a read or a change may take.
 const WAIT_MAX: Duration = Duration::from_secs(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -106,6 +109,30 @@ impl Objects {
             }
         })
         .await
+    }
+
+    /// Stores a policy that a flag asks for, unless the cluster has one of that name, or `gate` is closed.
+    pub async fn create_policy<S: Spec>(&self, name: &str, policy: S, gate: Gate) {
+        self.until_supported().await;
+        let (key, spec) = (Key::of::<S>("", name), json!(policy));
+        loop {
+            let created = self.change(|transaction| {
+                let table = transaction.table;
+                if table.get(&key).is_none() && table.cluster_version().allows(gate) {
+                    transaction.put(Object {
+                        key: key.clone(),
+                        spec: spec.clone(),
+                        ..Object::default()
+                    });
+                }
+                Ok(())
+            });
+            match created.await {
+                Ok(_) => return,
+                Err(ObjectError::Unavailable(_)) => sleep(RETRY_PAUSE).await,
+                Err(error) => return warn!(%error, "cannot create the {key}"),
+            }
+        }
     }
 
     /// Waits until all masters have a release with objects, or this one stops.

@@ -3,6 +3,9 @@
 //! Start at [`Liveness`]. Silence only marks endpoints as suspect; the master's core decides much later that
 //! an agent is unreachable.
 //!
+//! A long silence makes an agent *overdue*: if its host answers no probe either, its stateless instances may be
+//! replaced. No agent is overdue while many are silent, because then the network or the masters are at fault.
+//!
 //! Invariant: an agent is suspected only after it has sent heartbeats since its registration, so agents of
 //! releases without them never are.
 
@@ -28,6 +31,10 @@ pub const MASTER_KEY: &str = "master/";
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// For an agent that restarts, or has to find another master.
 const GRACE: Duration = Duration::from_secs(15);
+/// How long an agent is suspect before it is overdue. By then, all that fell silent with it have used their grace.
+const OVERDUE_AFTER: Duration = Duration::from_secs(15);
+/// How often an overdue agent is named again.
+const OVERDUE_INTERVAL: Duration = Duration::from_secs(5);
 /// Standbys report several times a second, also without heartbeats.
 const RELAY_SILENCE_MAX: Duration = Duration::from_millis(1_500);
 /// A longer step means that this master was held up, and heartbeats may be waiting for it.
@@ -54,6 +61,8 @@ pub struct Report {
     pub agent: String,
     pub address: SocketAddr,
     pub is_suspect: bool,
+    /// How long ago it came.
+    pub age: Duration,
     pub heartbeat: Heartbeat,
 }
 
@@ -64,6 +73,17 @@ struct Agent {
     heartbeat: Option<Heartbeat>,
     /// When it registered, or this master began to lead.
     since: Duration,
+    /// Its last heartbeat, or `since`.
+    heard: Duration,
+    /// When it is next named as overdue, if it stays suspect.
+    overdue_at: Duration,
+}
+
+impl Agent {
+    fn new(address: SocketAddr, state: State, heartbeat: Option<Heartbeat>, now: Duration) -> Self {
+        let overdue_at = now + SILENCE_MAX + OVERDUE_AFTER;
+        Self { address, state, heartbeat, since: now, heard: now, overdue_at }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,10 +123,7 @@ impl Liveness {
                 Endpoint { sends_heartbeats: true, .. } => State::Expected { until, via: None },
                 _ => State::Unwatched,
             };
-            self.insert(
-                endpoint.agent_id,
-                Agent { address, state, heartbeat: None, since: self.now },
-            );
+            self.insert(endpoint.agent_id, Agent::new(address, state, None, self.now));
         }
     }
 
@@ -121,10 +138,7 @@ impl Liveness {
                 self.changed.insert(endpoint.agent_id.clone());
             }
             let heartbeat = known.and_then(|it| it.heartbeat);
-            self.insert(
-                endpoint.agent_id.clone(),
-                Agent { address, state, heartbeat, since: self.now },
-            );
+            self.insert(endpoint.agent_id.clone(), Agent::new(address, state, heartbeat, self.now));
         }
         update.endpoints.iter_mut().for_each(|endpoint| self.mark(endpoint));
         let applied = table.apply(update);
@@ -168,6 +182,8 @@ impl Liveness {
                 self.has_news |= *failed != heartbeat.failed;
                 agent.state = State::Expected { until, via };
                 agent.heartbeat = Some(heartbeat.clone());
+                (agent.heard, agent.overdue_at) =
+                    (self.now, self.now + SILENCE_MAX + OVERDUE_AFTER);
             }
         }
     }
@@ -203,6 +219,27 @@ impl Liveness {
         changed.iter().map(|id| table.amend(id, |endpoint| self.mark(endpoint))).collect()
     }
 
+    /// The agents whose hosts may be dead, with their addresses. Those that have announced a restart aren't.
+    pub fn take_overdue(&mut self) -> Vec<(String, SocketAddr)> {
+        let (now, mut overdue) = (self.now, Vec::new());
+        for (id, agent) in &mut self.agents {
+            let is_restarting = agent.heartbeat.as_ref().is_some_and(|it| it.restarting);
+            if agent.state == State::Suspect && agent.overdue_at <= now && !is_restarting {
+                agent.overdue_at = now + OVERDUE_INTERVAL;
+                overdue.push((id.clone(), agent.address));
+            }
+        }
+        if !overdue.is_empty() && self.are_many_silent() { Vec::new() } else { overdue }
+    }
+
+    /// Whether all agents are silent, or more than one and over a third.
+    fn are_many_silent(&self) -> bool {
+        let is_silent =
+            |it: &&Agent| it.state != State::Unwatched && self.now - it.heard > SILENCE_MAX;
+        let (silent, all) = (self.agents.values().filter(is_silent).count(), self.agents.len());
+        silent == all || (silent > 1 && silent * 3 > all)
+    }
+
     /// Whether [`Self::reports`] has changed in a way that users care about, since the last call.
     pub fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)
@@ -215,6 +252,7 @@ impl Liveness {
                     agent: id.clone(),
                     address: agent.address,
                     is_suspect: agent.state == State::Suspect,
+                    age: self.now - agent.heard,
                     heartbeat: agent.heartbeat.clone()?,
                 })
             },
@@ -328,6 +366,38 @@ mod tests {
         let removed = vec![agent(1).key];
         cluster.liveness.apply(Update { removed, ..Update::default() }, &mut cluster.table);
         assert_eq!(Vec::from_iter(cluster.liveness.reports().map(|it| it.agent)), ["c-S2"]);
+    }
+
+    #[test]
+    fn a_silent_agent_is_overdue_unless_it_restarts_or_many_are_silent() {
+        for (alive, restarting, seconds, expected) in [
+            (&[2, 3][..], false, 17, &[][..]),
+            (&[2, 3], false, 18, &["c-S1"]),
+            (&[2, 3], true, 60, &[]),
+            (&[3], false, 60, &[]),
+            (&[], false, 60, &[]),
+        ] {
+            let mut cluster = Cluster::new(9);
+            cluster.run(1, &[1, 2, 3], None);
+            cluster.liveness.hear(vec![Heartbeat { restarting, ..heartbeat(1) }], None);
+            cluster.run(seconds, alive, None);
+            let overdue =
+                Vec::from_iter(cluster.liveness.take_overdue().into_iter().map(|it| it.0));
+            assert_eq!(overdue, expected, "{alive:?} {restarting} {seconds}");
+            assert!(cluster.liveness.take_overdue().is_empty());
+        }
+    }
+
+    #[test]
+    fn the_brake_counts_agents_that_still_have_their_grace() {
+        let mut cluster = Cluster::new(9);
+        cluster.run(1, &[1, 2, 3], None);
+        cluster.run(10, &[2, 3], None);
+        cluster.liveness.hear(vec![Heartbeat { restarting: true, ..heartbeat(2) }], None);
+        assert_eq!(cluster.run(10, &[3], None), ["t1"]);
+        assert!(cluster.liveness.take_overdue().is_empty());
+        cluster.run(5, &[2, 3], None);
+        assert_eq!(cluster.liveness.take_overdue().len(), 1);
     }
 
     #[test]

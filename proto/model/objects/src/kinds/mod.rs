@@ -7,6 +7,7 @@ pub mod backup_health;
 pub mod certificate;
 pub mod cluster_version;
 pub mod domain;
+pub mod host_policy;
 pub mod identity_provider;
 pub mod keyring;
 pub mod namespace;
@@ -37,6 +38,7 @@ pub const ALL: &[Kind] = &[
     certificate::Certificate::KIND,
     cluster_version::VersionOfCluster::KIND,
     domain::Domain::KIND,
+    host_policy::HostPolicy::KIND,
     identity_provider::IdentityProvider::KIND,
     keyring::Keyring::KIND,
     namespace::Namespace::KIND,
