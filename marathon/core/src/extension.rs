@@ -6,6 +6,7 @@ use meros_proto::time::Now;
 use meros_service_core::ExtensionEvent;
 
 use crate::eviction_requests::EvictionRequests;
+use crate::instances::dead_hosts;
 use crate::state::{Marathon, Out};
 
 impl Marathon {
@@ -52,6 +53,7 @@ impl Marathon {
             waiting.iter().for_each(|app| self.request_offers(app));
             self.survey_for_all(now);
         }
+        dead_hosts::review(self, now, changed, out);
         self.review_agents(now, changed, out);
         self.reconsider_balance(changed);
         self.review_demand(now, changed);

@@ -11,6 +11,7 @@ use meros_proto::extension::{self, agent};
 use meros_proto::ids::{AgentId, IdError};
 use meros_proto::resources::Resources;
 use meros_proto::v1;
+use meros_proto::versions::HOST_DEAD;
 use meros_proto::wire::{self, Encoding};
 
 /// What can be expected of an agent.
@@ -55,6 +56,8 @@ pub struct KnownAgent {
     pub agent: Option<Agent>,
     /// The resources that it was started with. Empty without `agent`.
     pub total: Resources,
+    /// Its host answers nothing, so what keeps no data there may be replaced before it is unreachable.
+    pub is_host_dead: bool,
 }
 
 /// One event of the feed.
@@ -241,11 +244,18 @@ fn known(id: &AgentId, entry: &extension::Agent) -> Option<KnownAgent> {
     // An empty one lacks its host name.
     let info = wire::decode::<v1::AgentInfo>(Encoding::Protobuf, &entry.agent_info).ok();
     let total = info.as_ref().and_then(|info| Resources::from_protos(&info.resources).ok());
+    let (marks, runtimes): (Vec<_>, Vec<_>) =
+        entry.runtimes.iter().cloned().partition(|it| it == HOST_DEAD);
     let agent = info.map(|info| Agent {
-        runtimes: Runtimes::parse(&entry.runtimes).map(Arc::new),
+        runtimes: Runtimes::parse(&runtimes).map(Arc::new),
         ..Agent::new(id.clone(), info.hostname(), &info.attributes, info.domain.as_ref())
     });
-    Some(KnownAgent { state, agent, total: total.unwrap_or_default() })
+    Some(KnownAgent {
+        state,
+        agent,
+        total: total.unwrap_or_default(),
+        is_host_dead: !marks.is_empty(),
+    })
 }
 
 #[cfg(test)]
@@ -258,7 +268,8 @@ mod tests {
         agents: &[(&str, Option<AgentState>)],
         (begins_snapshot, ends_snapshot): (bool, bool),
     ) -> Vec<String> {
-        let known = |state| KnownAgent { state, agent: None, total: Resources::new() };
+        let known =
+            |state| KnownAgent { state, agent: None, total: Resources::new(), is_host_dead: false };
         let agents = agents.iter().map(|(id, it)| (AgentId::parse(id).unwrap(), it.map(known)));
         let changes = AgentChanges { agents: agents.collect(), begins_snapshot, ends_snapshot };
         feed.apply(changes).iter().map(ToString::to_string).collect()
@@ -272,7 +283,7 @@ mod tests {
                 let entries = Vec::from_iter(it.split(' ').map(str::to_owned));
                 let runtimes = Runtimes::parse(&entries).map(Arc::new);
                 let agent = Some(Agent { runtimes, ..Agent::new(id.clone(), "host", &[], None) });
-                KnownAgent { state: Active, agent, total: Resources::new() }
+                KnownAgent { state: Active, agent, total: Resources::new(), is_host_dead: false }
             });
             AgentChanges { agents: vec![(id, known)], ..AgentChanges::default() }
         };

@@ -144,7 +144,7 @@ impl Marathon {
     }
 }
 
-fn ask_for_tasks<'a>(known: impl Iterator<Item = &'a Task>, out: &mut Out) {
+pub(crate) fn ask_for_tasks<'a>(known: impl Iterator<Item = &'a Task>, out: &mut Out) {
     let tasks: Vec<_> = known
         .flat_map(|task| task.live_ids().map(|id| (id.clone(), Some(task.agent.id.clone()))))
         .collect();

@@ -17,6 +17,7 @@ use meros_proto::v1::task_status::Reason;
 
 use super::TaskUpdate;
 use super::attempts::Exit;
+use super::dead_hosts::is_replaced;
 use super::goal::BULK_MIN;
 use super::{Condition, End, Goal, Instance, InstanceId, RunTime, Task};
 use crate::events::EventKind;
@@ -41,6 +42,8 @@ impl Marathon {
         };
         let of_task = |task: &&Task| task.live_ids().any(|id| *id == update.task);
         match (&instance, instance.as_ref().and_then(|known| known.task.as_ref()).filter(of_task)) {
+            (Some(instance), Some(_))
+                if !condition.is_terminal() && is_replaced(instance, &self.agents) => {}
             (Some(instance), Some(task)) => {
                 match task.containers.iter().position(|it| it.id == update.task) {
                     Some(at) => self.container_status(now, instance, at, &update, out),

@@ -13,6 +13,7 @@
 
 mod attempts;
 pub mod condition;
+pub(crate) mod dead_hosts;
 mod goal;
 mod instance;
 pub mod instance_id;

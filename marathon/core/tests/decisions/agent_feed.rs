@@ -64,11 +64,11 @@ pub(crate) fn snapshot(agents: impl IntoIterator<Item = (Agent, AgentState)>) ->
         let id = agent.id.clone();
         let known = match state {
             AgentState::Unreachable | AgentState::Gone => {
-                KnownAgent { state, agent: None, total: Resources::new() }
+                KnownAgent { state, agent: None, total: Resources::new(), is_host_dead: false }
             }
             _ => {
                 let total = Resources::parse(TOTAL, &Role::star()).unwrap();
-                KnownAgent { state, agent: Some(agent), total }
+                KnownAgent { state, agent: Some(agent), total, is_host_dead: false }
             }
         };
         (id, Some(known))

@@ -8,6 +8,7 @@ mod agent_feed;
 mod autoscaling;
 mod completion;
 mod containers;
+mod dead_hosts;
 mod deployments;
 mod drains;
 mod evictions;

@@ -114,7 +114,12 @@ fn a_run_waits_for_an_agent_whose_runtime_can_run_it() {
         let runtimes = meros_placement::Runtimes::parse(&[feature.to_owned()]).map(Into::into);
         let agent = meros_placement::Agent { runtimes, ..crate::world::agent("agent") };
         let (id, state) = (agent.id.clone(), AgentState::Active);
-        let known = KnownAgent { state, agent: Some(agent), total: Default::default() };
+        let known = KnownAgent {
+            state,
+            agent: Some(agent),
+            total: Default::default(),
+            is_host_dead: false,
+        };
         let changes = AgentChanges {
             agents: vec![(id, Some(known))],
             begins_snapshot: true,
