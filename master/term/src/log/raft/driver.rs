@@ -12,7 +12,7 @@ use std::thread;
 
 use meros_master_raft::{BadMessage, Committed, Group, MemberId, Progress, Role};
 use meros_proto::raft::change::Kind;
-use meros_proto::raft::{Change, Member, Message, Snapshot};
+use meros_proto::raft::{Change, Member, Message, Opening, Snapshot};
 use meros_proto::time::Mono;
 use meros_runtime::clock::Clock;
 use meros_runtime::sync::lock;
@@ -45,6 +45,7 @@ pub(super) struct PeerInfo {
     pub(super) registry_version: u32,
     /// Whether it stays a learner until an operator promotes it.
     pub(super) is_observer: bool,
+    pub(super) release: String,
 }
 
 /// Publishes changes of the member's status and of its group.
@@ -63,6 +64,8 @@ pub struct Membership {
     pub registry_version: u32,
     /// All members, and whether they vote.
     pub votes: BTreeMap<MemberId, bool>,
+    /// The releases of the members that have connected.
+    pub releases: BTreeMap<MemberId, String>,
 }
 
 /// The leader's lease: the term in which this member leads, and until when no other can be elected.
@@ -192,6 +195,7 @@ impl<M: StateMachine> Driver<M> {
         }
         if self.group.role() == Role::Leader {
             self.promote_learners();
+            self.record_addresses();
             let active = self.group.members().into_iter().filter(|it| it.is_active);
             let active = Vec::from_iter(active.map(|it| it.member.id));
             if *self.active_members.borrow() != active {
@@ -346,6 +350,24 @@ impl<M: StateMachine> Driver<M> {
         }
     }
 
+    /// Puts the address of a member that has moved into the log, so that the others find it after a restart too.
+    fn record_addresses(&mut self) {
+        let has_moved =
+            |it: &Progress| it.is_active && self.address(&it.member) != it.member.address;
+        if let Some(Progress { member, is_voter, .. }) =
+            self.group.members().into_iter().find(has_moved)
+        {
+            let kind = if is_voter { Kind::Voter } else { Kind::Learner };
+            let member = Some(Member { address: self.address(&member), ..member });
+            // Fails while another change is in progress; retried at the next tick.
+            let _ = self.group.change(&Change { kind: kind.into(), member });
+        }
+    }
+
+    pub(super) fn opening(&self, to: MemberId) -> Opening {
+        self.peers.opening(to)
+    }
+
     fn publish_membership(&self) {
         let mut members = self.members();
         // Voters first, in the order of succession.
@@ -355,8 +377,12 @@ impl<M: StateMachine> Driver<M> {
         };
         let registry_version = members.iter().map(registry_version).min().unwrap_or(0);
         let votes = members.iter().map(|it| (it.member.id, it.is_voter)).collect();
+        let release = |it: &Progress| {
+            Some((it.member.id, self.peers_info.get(&it.member.id)?.release.clone()))
+        };
+        let releases = members.iter().filter_map(release).collect();
         let addresses = members.into_iter().map(|it| it.member.address).collect();
-        let membership = Membership { addresses, registry_version, votes };
+        let membership = Membership { addresses, registry_version, votes, releases };
         self.senders.membership.send_if_modified(|published| {
             let has_changed = *published != membership;
             *published = membership;

@@ -19,6 +19,7 @@ mod driver;
 pub mod entry;
 mod inbox;
 mod join;
+mod moves;
 mod node;
 mod peer_connection;
 mod peers;
@@ -46,6 +47,7 @@ use meros_runtime::work_dir::WorkDir;
 
 pub use driver::Membership;
 pub use join::join;
+pub use moves::look_for_peers;
 pub use node::{MasterAddress, MemberInfo, Members, Node, RaftStatus};
 pub use redirect::{LeaderAddress, redirect_to_leader};
 pub use registry::{LeaderLog, Registry};

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use meros_master_raft::{Group, MemberId, Progress, RequestError, Role, Settings};
-use meros_proto::raft::{Change, Message, Snapshot};
+use meros_proto::raft::{Change, Message, Opening, Snapshot};
+use meros_proto::versions::MEROS_VERSION;
 use meros_runtime::clock::Clock;
 use meros_runtime::tls::identity::Identities;
 use tokio::sync::{oneshot, watch};
@@ -163,6 +164,7 @@ impl<M: StateMachine> Node<M> {
             address: info.address.clone(),
             registry_version: info.registry_version,
             is_observer: info.is_observer,
+            release: MEROS_VERSION.to_owned(),
         };
         let runtime = tokio::runtime::Handle::current();
         let identities = info.identities.clone();
@@ -354,6 +356,11 @@ impl<M: StateMachine> Node<M> {
     /// Processes a message of another member, on the thread that received it.
     pub(super) fn receive(&self, message: Message) {
         self.shared.receive(message);
+    }
+
+    /// What this member says first to the member `to`.
+    pub(super) fn opening(&self, to: MemberId) -> io::Result<Opening> {
+        Ok(self.shared.lock()?.opening(to))
     }
 
     pub(super) fn inbox(&self) -> GroupInbox {

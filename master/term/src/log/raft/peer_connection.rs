@@ -6,7 +6,7 @@ use std::time::Duration;
 use meros_proto::raft::{Frame, Message, Opening, frame};
 use meros_proto::versions;
 use meros_runtime::sync::lock;
-use meros_runtime::tls::connect::MasterConnector;
+use meros_runtime::tls::connect::{FramedStream, MasterConnector};
 use meros_runtime::tls::framed::{self, Closed, FrameWriter};
 use meros_runtime::tls::identity::Identities;
 use prost::Message as _;
@@ -129,12 +129,21 @@ impl Connection {
     }
 }
 
-/// Connects and exchanges Hello messages.
 async fn connect(
     connector: &MasterConnector,
     address: &str,
     opening: Opening,
 ) -> Result<(FrameWriter, Closed), String> {
+    let (stream, _) = greet(connector, address, opening).await?;
+    FrameWriter::new(stream).map_err(|error| error.to_string())
+}
+
+/// Connects and exchanges Hello messages. Also returns the other master's.
+pub(super) async fn greet(
+    connector: &MasterConnector,
+    address: &str,
+    opening: Opening,
+) -> Result<(FramedStream, Opening), String> {
     let mut stream = connector.connect_framed(address, PEER_TIMEOUT).await?;
     let handshake = async {
         let opening = Frame { frame: Some(frame::Frame::Opening(opening)) };
@@ -145,20 +154,19 @@ async fn connect(
         Ok(answer) => answer.map_err(|error| error.to_string())?,
         Err(_) => return Err(format!("no answer within {PEER_TIMEOUT:?}")),
     };
-    check_answer(Frame::decode(&*answer).ok())?;
-    FrameWriter::new(stream).map_err(|error| error.to_string())
+    Ok((stream, check_answer(Frame::decode(&*answer).ok())?))
 }
 
 /// Checks another master's answer to the handshake.
 ///
 /// # Errors
 /// Why it refused the connection.
-pub(super) fn check_answer(answer: Option<Frame>) -> Result<(), String> {
+pub(super) fn check_answer(answer: Option<Frame>) -> Result<Opening, String> {
     match answer.and_then(|answer| answer.frame) {
-        Some(frame::Frame::Opening(Opening { hello: Some(hello), .. }))
-            if versions::agree(hello.protocol_min, hello.protocol_max).is_some() =>
+        Some(frame::Frame::Opening(opening))
+            if versions::greeted(opening.hello.as_ref()).is_ok() =>
         {
-            Ok(())
+            Ok(opening)
         }
         Some(frame::Frame::Refused(reason)) => Err(reason),
         _ => Err("it speaks another version of the protocol".to_owned()),

@@ -103,7 +103,7 @@ impl Peers {
         self.snapshots.keys().copied()
     }
 
-    fn opening(&self, to: MemberId) -> Opening {
+    pub(super) fn opening(&self, to: MemberId) -> Opening {
         let MemberInfo { address, is_observer, registry_version, .. } = &self.info;
         Opening {
             hello: Some(hello()),

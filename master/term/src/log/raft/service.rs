@@ -33,7 +33,7 @@ use super::node::{MasterAddress, Node, RaftStatus};
 use super::registry::Registry;
 use super::snapshot_transfer::IncomingSnapshot;
 use super::store_copy::{self, STORE_COPY};
-use super::{REGISTRY, STORE};
+use super::{REGISTRY, STORE, moves};
 use crate::store::StoreStateMachine;
 
 const HELLO_TIMEOUT: Duration = Duration::from_secs(30);
@@ -75,7 +75,7 @@ impl RaftLink for RaftService {
             let stopping = self.stopping.clone().cancelled_owned();
             return Ok(Response::new(Box::pin(copy.take_until(stopping))));
         }
-        let (answer, group) = self.handshake(first)?;
+        let (answer, group) = self.handshake(first).await?;
         let reading = receive_snapshot(frames, group.inbox());
         let stopping = self.stopping.clone();
         // The stream of answers ends with the stream of requests.
@@ -204,7 +204,7 @@ impl RaftService {
             return Err(io::Error::other(NOT_A_MASTER));
         }
         let first = timeout(HELLO_TIMEOUT, framed::read_frame(&mut stream)).await??;
-        let (answer, group) = match self.handshake(Frame::decode(&*first).ok()) {
+        let (answer, group) = match self.handshake(Frame::decode(&*first).ok()).await {
             Ok(accepted) => accepted,
             Err(why) => {
                 let refused = frame::Frame::Refused(why.message().to_owned());
@@ -238,7 +238,7 @@ impl RaftService {
 
     /// Checks the first message of another master. Returns the answer, and the member that it wants
     /// to talk to.
-    fn handshake(&self, first: Option<Frame>) -> Result<(Frame, GroupNode), Status> {
+    async fn handshake(&self, first: Option<Frame>) -> Result<(Frame, GroupNode), Status> {
         let Some(frame::Frame::Opening(opening)) = first.and_then(|first| first.frame) else {
             return Err(Status::invalid_argument("the first message must be Hello"));
         };
@@ -253,10 +253,24 @@ impl RaftService {
             // A master with an empty disk has replaced the previous one at this address.
             return Err(Status::not_found("the master that is meant is no longer here"));
         };
-        let answer = Opening { hello: Some(hello()), to: from.id, group, ..Opening::default() };
-        let Opening { knows, observes, name, .. } = opening;
+        if let Some(original) = member.original_of(&from).await {
+            return Err(Status::already_exists(format!(
+                "this master is a copy of the one at {original}"
+            )));
+        }
+        let own =
+            self.registry.opening(from.id).map_err(|error| Status::internal(error.to_string()))?;
+        let answer = Opening {
+            hello: Some(hello()),
+            to: from.id,
+            group,
+            from: own.from,
+            ..Opening::default()
+        };
+        let Opening { hello, knows, observes, name, .. } = opening;
+        let release = format!("{:.32}", hello.unwrap_or_default().version);
         let address = MasterAddress::new(from.address, &name);
-        let info = PeerInfo { address, registry_version: knows, is_observer: observes };
+        let info = PeerInfo { address, registry_version: knows, is_observer: observes, release };
         member.inbox().peer_info(from.id, info);
         Ok((Frame { frame: Some(frame::Frame::Opening(answer)) }, member))
     }
@@ -280,6 +294,13 @@ impl GroupNode {
         match self {
             Self::Registry(node) => node.inbox(),
             Self::Store(node) => node.inbox(),
+        }
+    }
+
+    async fn original_of(&self, member: &Member) -> Option<String> {
+        match self {
+            Self::Registry(node) => moves::original_of(node, member).await,
+            Self::Store(node) => moves::original_of(node, member).await,
         }
     }
 
