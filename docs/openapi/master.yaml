@@ -92,6 +92,48 @@ paths:
       responses:
         '200': {description: OK}
         default: {$ref: '#/components/responses/Error'}
+  /hosts:
+    get:
+      operationId: listHosts
+      summary: List the hosts with their roles
+      parameters:
+        - {name: only, in: query, schema: {type: string, enum: [attention]}, description: Leaves the hosts out}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [hosts, attention]
+                properties:
+                  hosts:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, address, state, roles]
+                      properties:
+                        name: {type: string, description: That of its agent; otherwise its address}
+                        address: {type: string, description: Empty for an absent agent whose address is unknown or taken by another}
+                        state: {type: string, description: '`up`, or the state of its first role that is not'}
+                        roles: {type: array, items: {type: string}}
+                        versions: {type: array, items: {type: string}, description: 'The releases of its master, agent and gateway, each once'}
+                        certificate_expires: {type: [string, 'null'], description: That of its agent}
+                        clock_skew_seconds: {type: [integer, 'null'], description: How far its agent's clock is ahead of the leading master's}
+                        pressure: {type: [string, 'null']}
+                        masters: {type: array, items: {type: string}, description: Their ids}
+                        agents: {type: array, items: {type: string}, description: Their ids}
+                        tokens: {type: array, items: {type: string}, description: The names of the tokens that were created for it at its set-up}
+                  attention:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, state, detail]
+                      properties:
+                        name: {type: string}
+                        state: {type: string}
+                        detail: {type: string}
+        default: {$ref: '#/components/responses/Error'}
   /masters/upgrade:
     get:
       operationId: getUpgrade

@@ -72,6 +72,12 @@ pub struct Config {
     pub usage_interval: Duration,
     /// Turned on if the cluster has no policy for quotas.
     pub enforce_quotas: bool,
+    /// Turned on if the cluster has no policy for hosts.
+    pub replace_dead_hosts: bool,
+    /// After so long a silence, a master may be removed for a successor.
+    pub dead_master_timeout: Duration,
+    /// Where other masters may be, beside the addresses in the log.
+    pub peers: Vec<String>,
     /// The interval between pings of an agent.
     pub agent_ping_timeout: Duration,
     /// The number of consecutive missed pings after which an agent is unreachable.
@@ -218,6 +224,9 @@ impl TryFrom<Flags> for Config {
             allocation_interval: flags.allocation_interval,
             usage_interval: flags.usage_interval,
             enforce_quotas: flags.enforce_quotas,
+            replace_dead_hosts: flags.replace_dead_hosts,
+            dead_master_timeout: flags.dead_master_timeout,
+            peers: flags.peers.clone(),
             agent_ping_timeout: flags.agent_ping_timeout,
             max_agent_ping_timeouts: flags.max_agent_ping_timeouts,
             agent_reregister_timeout: flags.agent_reregister_timeout,

@@ -131,6 +131,20 @@ pub struct Flags {
     #[arg(long, env = "MEROS_ENFORCE_QUOTAS")]
     pub enforce_quotas: bool,
 
+    /// Replace the stateless instances of a dead host within 30 s, and a dead master once it has a successor, unless
+    /// `meros host replace-dead` has decided that already.
+    #[arg(long, env = "MEROS_REPLACE_DEAD_HOSTS")]
+    pub replace_dead_hosts: bool,
+
+    /// How long a master has to be silent before it counts as dead.
+    #[arg(long, env = "MEROS_DEAD_MASTER_TIMEOUT", value_name = "TIME", default_value = "10mins",
+          value_parser = duration)]
+    pub dead_master_timeout: Duration,
+
+    /// Addresses at which to look for the other masters after all have moved.
+    #[arg(long, env = "MEROS_PEERS", value_name = "HOST:PORT,...", value_delimiter = ',')]
+    pub peers: Vec<String>,
+
     /// Interval of the pings to each agent. Multiplied by --max-agent-ping-timeouts, it is the time
     /// until a silent agent is unreachable.
     #[arg(long, env = "MEROS_AGENT_PING_TIMEOUT", value_name = "TIME", default_value = "15secs",
@@ -322,6 +336,9 @@ impl Default for Flags {
             allocation_interval: Duration::from_secs(1),
             usage_interval: Duration::from_secs(15),
             enforce_quotas: false,
+            replace_dead_hosts: false,
+            dead_master_timeout: Duration::from_secs(600),
+            peers: Vec::new(),
             agent_ping_timeout: Duration::from_secs(15),
             max_agent_ping_timeouts: 5,
             agent_reregister_timeout: Duration::from_mins(10),

@@ -36,6 +36,8 @@ use meros_master_term::{Lease, Term, trust};
 use meros_master_usage as usage;
 use meros_master_usage::Usage;
 use meros_master_volumes as volumes;
+use meros_objects::kinds::host_policy::HostPolicy;
+use meros_proto::cluster_version::Gate;
 use meros_proto::ids::MasterId;
 use meros_proto::link::agent_link_server::AgentLinkServer;
 use meros_runtime::client::role::RoleClient;
@@ -51,6 +53,7 @@ use crate::api::subscriptions::Subscriptions;
 use crate::api::views::{ViewSource, Views};
 use crate::api::{self, Api};
 use crate::config::Config;
+use crate::dead_masters;
 use crate::limits::RateLimit;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::{self, Networks};
@@ -208,7 +211,15 @@ fn start_features(
     });
     secrets.lead(Arc::<Api>::downgrade(&api));
     term.spawn(Arc::clone(&api.namespaces).run());
-    let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api)))
+    term.spawn(dead_masters::remove_replaced(Arc::clone(term), config.dead_master_timeout));
+    if config.replace_dead_hosts {
+        let (objects, policy) = (term.objects.clone(), HostPolicy { replace_dead: true });
+        term.spawn(async move {
+            objects.create_policy(HostPolicy::NAME, policy, Gate::HostPolicy).await;
+        });
+    }
+    let allows_root = config.root_submissions && !term.guard.has_acls();
+    let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api), allows_root))
         .max_decoding_message_size(LINK_MESSAGE_BYTES_MAX);
     let services = Routes::new(links)
         .add_service(networks::service(Arc::clone(&api.networks)))

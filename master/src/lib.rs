@@ -36,6 +36,7 @@ mod controllers;
 mod object_routes;
 mod object_users;
 
+mod dead_masters;
 mod namespaces;
 mod networks;
 mod whitelist;

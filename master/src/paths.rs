@@ -51,6 +51,7 @@ meros_runtime::routes! {
         AuthCanI = "/auth/can-i",
         AuthWhoami = "/auth/whoami",
         Gateways = "/gateways",
+        Hosts = "/hosts",
         Masters = "/masters",
         MastersBackup = "/masters/backup",
         MastersFinalize = "/masters/finalize",

@@ -55,11 +55,13 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The service `meros.agent.v1.AgentLink`.
 pub(crate) struct AgentLinkService {
     api: Arc<Api>,
+    /// Neither a flag nor ACLs can forbid tasks of root.
+    allows_root: bool,
 }
 
 impl AgentLinkService {
-    pub(crate) fn new(api: Arc<Api>) -> Self {
-        Self { api }
+    pub(crate) fn new(api: Arc<Api>, allows_root: bool) -> Self {
+        Self { api, allows_root }
     }
 }
 
@@ -96,7 +98,8 @@ impl AgentLink for AgentLinkService {
         let outgoing_messages =
             outgoing_messages(outgoing, grants, routed_tasks, beside_core, session.ended.clone());
         spawn(session.run(request.into_inner(), delivery).instrument(span));
-        Ok(Response::new(outgoing_messages))
+        let hello = stream::iter([Ok(hello(self.allows_root))]);
+        Ok(Response::new(Box::pin(hello.chain(outgoing_messages))))
     }
 }
 
@@ -111,7 +114,7 @@ fn cluster_updates(
     stream::select(WatchStream::new(membership).map(outgoing::masters), authority)
 }
 
-/// The stream to the agent: Hello, then its queued messages and those that the core doesn't know of,
+/// The stream to the agent after Hello: its queued messages and those that the core doesn't know of,
 /// until `ended` or an overflow.
 fn outgoing_messages(
     outgoing: OutgoingQueue<Box<AgentMessage>>,
@@ -137,11 +140,13 @@ fn outgoing_messages(
         overflown.is_cancelled().then(|| Status::resource_exhausted("too many messages waited"))
     });
     let last = last.filter_map(|status| async move { status.map(Err) });
-    Box::pin(stream::iter([Ok(hello())]).chain(messages).chain(last))
+    Box::pin(messages.chain(last))
 }
 
-fn hello() -> FromMaster {
-    let hello = Hello { features: vec![versions::ROUTED_TASKS.to_owned()], ..versions::hello() };
+fn hello(allows_root: bool) -> FromMaster {
+    let features =
+        [versions::ROUTED_TASKS].into_iter().chain(allows_root.then_some(versions::ALLOWS_ROOT));
+    let hello = Hello { features: features.map(str::to_owned).collect(), ..versions::hello() };
     FromMaster { message: Some(from_master::Message::Hello(hello)) }
 }
 

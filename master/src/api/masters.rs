@@ -34,6 +34,8 @@ use crate::paths::Route;
 
 /// The longest lifetime of an expiring join token.
 const TOKEN_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+/// A new leader has heard from all running masters by then.
+const SILENCE: Duration = Duration::from_secs(3);
 
 pub(crate) async fn answer(api: &Api, route: Route, mut request: Request) -> Response {
     if !api.guard.permits(&request.caller, Action::GetEndpoint, Object::Path(route.path())) {
@@ -107,7 +109,7 @@ pub(crate) async fn answer(api: &Api, route: Route, mut request: Request) -> Res
         |it: &Progress| it.member.address == wanted || it.member.id.to_string() == wanted;
     match members.all.into_iter().find(is_wanted) {
         None => respond::text(StatusCode::NOT_FOUND, format!("There is no master '{wanted}'")),
-        Some(master) if route == Route::MastersRemove => change(api, Kind::Removed, master).await,
+        Some(master) if route == Route::MastersRemove => remove(api, master).await,
         Some(master) if route == Route::MastersPromote && master.is_voter => {
             respond::text(StatusCode::CONFLICT, "That master has a vote already")
         }
@@ -201,6 +203,25 @@ async fn renew_authority(api: &Api, request: &Request) -> Response {
 fn current_trust(api: &Api) -> Result<Arc<Trust>, String> {
     let known = api.masters.read_state(|registry| registry.state().trust().cloned());
     known.map_err(|error| error.to_string())?.ok_or_else(|| Rejected::NoTrust.to_string())
+}
+
+/// Refuses if the other voters would have no majority.
+async fn remove(api: &Api, master: Progress) -> Response {
+    let missed = || {
+        let all = view(api.masters.members().ok()?, &api.store.node().membership().borrow());
+        Some(all.missed_without(&master.member.address).join(" and ")).filter(|it| !it.is_empty())
+    };
+    if let Some(mut active) = api.masters.active_members().ok().filter(|_| master.is_active) {
+        let heard = async { while missed().is_some() && active.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout(SILENCE, heard).await;
+        if let Some(missed) = missed() {
+            let refusal = format!(
+                "The other masters would have no majority without {missed}: start what is down, or remove that first"
+            );
+            return respond::text(StatusCode::CONFLICT, refusal);
+        }
+    }
+    change(api, Kind::Removed, master).await
 }
 
 async fn change(api: &Api, kind: Kind, master: Progress) -> Response {

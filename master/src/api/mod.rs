@@ -20,6 +20,7 @@ mod auth;
 mod drains;
 pub(crate) mod files;
 mod gateways;
+mod hosts;
 pub(crate) mod logging;
 mod maintenance;
 mod masters;

@@ -94,6 +94,10 @@ async fn answer_other(
         _ if !is_read(&request.method) => return Err(Rejection::method("GET", &request.method)),
         Route::Health => respond::empty(StatusCode::OK),
         Route::Redirect => redirect(&api),
+        Route::Hosts => {
+            check_read(&api, &request, (Action::GetEndpoint, Object::Path(route.path())))?;
+            super::hosts::answer(&api, &request).await?
+        }
         Route::Version => json(&request, version::render()),
         Route::SystemStats => json(&request, legacy::system_stats()),
         Route::State => render(&api, &request, View::State).await,

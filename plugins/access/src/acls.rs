@@ -131,6 +131,7 @@ const ENDPOINTS: &[&str] = &[
     "/containerizer/debug",
     "/containers",
     "/files/debug",
+    "/hosts",
     "/logging/toggle",
     "/masters",
     "/masters/%",

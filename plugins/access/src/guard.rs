@@ -141,6 +141,11 @@ impl Guard {
         }
     }
 
+    /// Whether ACLs, or a plugin in their place, may refuse anything.
+    pub fn has_acls(&self) -> bool {
+        !self.authorizer.permits_all()
+    }
+
     /// Whether `caller` is only a member of namespaces, and so must not even learn the names of others.
     pub fn is_confined(&self, caller: &Caller) -> bool {
         grants_of(caller).is_some_and(|mut grants| grants.all(|grant| grant.namespace.is_some()))

@@ -29,7 +29,7 @@ const FOR_ALL: &[&str] = &[
 
 /// Routes that only read, but about the whole cluster.
 const OF_CLUSTER: &[&str] =
-    &["/masters", "/masters/upgrade", "/metrics", "/metrics/snapshot", "/v1/metrics"];
+    &["/hosts", "/masters", "/masters/upgrade", "/metrics", "/metrics/snapshot", "/v1/metrics"];
 
 /// What an action amounts to.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,6 +1,40 @@
-//! An agent's `/pulls` and `/docker-volume`.
+//! The master's `/hosts`, and an agent's `/pulls` and `/docker-volume`.
 
 use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Hosts {
+    pub hosts: Vec<Host>,
+    pub attention: Vec<Trouble>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Host {
+    pub name: String,
+    pub address: String,
+    pub state: String,
+    pub roles: Vec<String>,
+    pub versions: Vec<String>,
+    pub certificate_expires: Option<String>,
+    pub clock_skew_seconds: Option<i64>,
+    pub pressure: Option<String>,
+    pub masters: Vec<String>,
+    pub agents: Vec<String>,
+    pub tokens: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Trouble {
+    pub name: String,
+    pub state: String,
+    pub detail: String,
+}
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

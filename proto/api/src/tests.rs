@@ -79,6 +79,7 @@ fn bodies_of_masters_are_as_described() {
     check::<masters::RecoveryKeyOrder>("master", &request("post", "/masters/recovery-key"));
     check::<masters::RenewedAuthority>("master", &answer("post", "/masters/renew-ca"));
     check::<masters::Upgrade>("master", &answer("get", "/masters/upgrade"));
+    check::<hosts::Hosts>("master", &answer("get", "/hosts"));
     check::<masters::FinalizeOrder>("master", &request("post", "/masters/finalize"));
 }
 

@@ -14,6 +14,7 @@ use meros_web::{Link, cells, show};
 
 use super::agents;
 use super::context::Context;
+use crate::api::hosts;
 use crate::api::masters::view;
 use crate::paths::Route;
 
@@ -67,6 +68,11 @@ fn find(cx: &Context) -> Vec<(Problem, Link)> {
     {
         for it in view(members, &cx.api.store.node().membership().borrow()).masters {
             add(attention::of_master(&it.address, it.active), "/ui/masters", None);
+        }
+        for it in hosts::troubles(&cx.snapshot, &cx.reports()) {
+            let problem =
+                Problem { kind: "host", name: it.name, state: it.state, detail: it.detail };
+            add(Some(problem), "/ui/agents", None);
         }
     }
     let version = cx.api.objects.read(|it| it.table.get(&VersionOfCluster::key()).cloned());

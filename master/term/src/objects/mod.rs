@@ -22,5 +22,5 @@ pub use error::ObjectError;
 pub use handle::Objects;
 pub use restored::{PauseCause, pause_if_restored, until_resumed};
 pub use rows::{SEAL_BYTES_MAX, VALUES, is_token, row_of};
-pub use system::{check_removal, system_user};
+pub use system::{check_removal, system_host, system_user};
 pub use transaction::{Transaction, put as put_row};

@@ -44,13 +44,22 @@ pub fn check_removal(object: &Object) -> Result<(), ObjectError> {
     })
 }
 
+/// The address of the server for which a token of the cluster's own was created.
+pub fn system_host(object: &Object) -> Option<IpAddr> {
+    holder_of(object).map(|(_, address)| address)
+}
+
 fn user_of(object: &Object) -> Option<String> {
+    holder_of(object).map(|(holder, address)| format!("{holder} on {address}"))
+}
+
+fn holder_of(object: &Object) -> Option<(&'static str, IpAddr)> {
     let (address, policy, holder) = HOLDERS.iter().find_map(|(prefix, policy, holder)| {
         Some((parse_address(object.key.name.strip_prefix(prefix)?)?, policy, holder))
     })?;
     let token: Token = object.spec().filter(|_| object.key.namespace == DEFAULT_NAMESPACE)?;
     let is_own = token.policies == [*policy] && token.ttl_seconds == 0 && token.principal.is_some();
-    is_own.then(|| format!("{holder} on {address}"))
+    is_own.then_some((*holder, address))
 }
 
 /// A name has dashes for the dots or colons of an address, but none at its end.
