@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 
 use meros_agent_base::host::Host;
@@ -134,7 +135,7 @@ pub(crate) fn admit(
     records: &mut Vec<Record>,
 ) -> Result<(), RunError> {
     let info = host.info(None);
-    if let Some(objection) = objection(config.reconfiguration, file, &info, records) {
+    if let Some(objection) = objection(config, file, &info, records) {
         let last_boot = records.iter().rev().find_map(|record| match record {
             Record::Booted(boot_id) => Some(boot_id),
             _ => None,
@@ -154,7 +155,7 @@ pub(crate) fn admit(
 }
 
 fn objection(
-    policy: ReconfigurationPolicy,
+    config: &Config,
     file: &Path,
     info: &v1::AgentInfo,
     records: &[Record],
@@ -167,7 +168,13 @@ fn objection(
     // An agent that joined before there was such a file may have changed as it likes, once.
     let before: v1::AgentInfo =
         wire::decode(Encoding::Protobuf, &std::fs::read(file).ok()?).ok()?;
-    Description::of(&before)?.objection(&Description::of(info)?, policy)
+    let (mut before, now) = (Description::of(&before)?, Description::of(info)?);
+    // A joined host that is named by its address may move without a reboot.
+    let is_address = |description: &Description| description.hostname.parse::<IpAddr>().is_ok();
+    if config.keeps_id_after_reboot && is_address(&before) && is_address(&now) {
+        before.hostname.clone_from(&now.hostname);
+    }
+    before.objection(&now, config.reconfiguration)
 }
 
 fn remember(file: &Path, info: &v1::AgentInfo) -> io::Result<()> {

@@ -1,7 +1,9 @@
 //! The owners of volumes on an agent with `--userns-remap`, and containers that are exempt from it.
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::cluster::{Role, registered};
 use crate::host::{Host, assert_contains, docker, shell, with};
 use crate::image::{Image, Layer};
 use crate::marathon::deploy;
@@ -61,6 +63,26 @@ async fn only_a_trusted_user_has_roots_rights_to_host_paths() {
     assert_eq!(host.run(&mounts(&["site:/site:ro"]), by("nobody", "ls /site")).await, "a");
     assert_eq!(host.run(&mounts(&["of-root:/data"]), by("root", "touch /data/file")).await, "");
     assert_eq!(shell(&format!("cd {srv}; test ! -e missing; stat -c %u of-root/file")), "200000");
+    host.stop().await;
+}
+
+#[tokio::test]
+async fn a_master_that_forbids_root_ends_the_trust_in_other_users() {
+    let Some(mut host) = Host::start(&[REMAP, "--userns-trusted-users=daemon"]).await else {
+        return;
+    };
+    let key = host.home.join("key");
+    shell(&format!("echo secret > {key}; chmod 600 {key}"));
+    let container = busybox(&[format!("volume={key}:/key:ro")]);
+    assert_eq!(host.run(&container, by("daemon", "cat /key")).await, "secret");
+
+    host.master.process.signal(Signal::KILL);
+    host.master.process.ended().await;
+    let flags =
+        ["--work-dir", &host.home.join("master"), "--port", "5050", "--root-submissions=false"];
+    host.master = Role::start(&host.home, "master", &flags).await;
+    registered(&host.master.api, 1).await;
+    assert_contains(&host.run(&container, by("daemon", "cat /key")).await, "Permission denied");
     host.stop().await;
 }
 

@@ -4,6 +4,7 @@ use http::StatusCode;
 use meros_api::plugins::Plugins;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::versions::MESOS_VERSION;
+use meros_proto::versions::REGISTERED_HEADER;
 use meros_runtime::logging;
 use serde_json::{Map, Value, json};
 
@@ -32,7 +33,10 @@ impl Api {
         }
         let callback = request.query.get("jsonp");
         match route {
-            Route::Health => Answer::empty(StatusCode::OK),
+            Route::Health => {
+                let is_registered = self.registration.borrow().is_some();
+                Answer::empty(StatusCode::OK).with(REGISTERED_HEADER, is_registered.to_string())
+            }
             Route::LoggingToggle => self.toggle_logging(request),
             Route::SystemStats => Answer::json(&meros_runtime::metrics::system_stats(), callback),
             Route::Version => Answer::json(&version(), callback),

@@ -40,6 +40,7 @@ use meros_access::Guard;
 use meros_access::audit::{self, Kind};
 use meros_agent_base::host::Host;
 use meros_agent_base::mailbox::Mailbox;
+use meros_agent_base::registration::Registration;
 use meros_agent_base::sandbox::gc::GcMetrics;
 use meros_agent_base::sandbox::sizes::Sizes;
 use meros_agent_containers::containerizer::Cgroups;
@@ -54,7 +55,7 @@ use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_runtime::http::{Query, media};
 use meros_runtime::runner::RunnerMetrics;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::executor::streams::Streams;
@@ -94,6 +95,7 @@ pub(crate) struct Api {
     plugins: meros_plugin_host::Host,
     /// `None` for simulated agents.
     volumes: Option<Arc<Volumes>>,
+    registration: watch::Receiver<Option<Registration>>,
 }
 
 /// A request. Its body is read once its caller is authenticated.
@@ -141,6 +143,7 @@ impl Api {
             tokenless: Tokenless::default(),
             plugins: meros_plugin_host::Host::default(),
             volumes: None,
+            registration: watch::channel(None).1,
         }
     }
 
@@ -157,6 +160,10 @@ impl Api {
     /// The same for an agent that has these runtimes beside the built-in one.
     pub(crate) fn asking(self, runtimes: Runtimes) -> Self {
         Self { runtimes, ..self }
+    }
+
+    pub(crate) fn following(self, registration: watch::Receiver<Option<Registration>>) -> Self {
+        Self { registration, ..self }
     }
 
     pub(crate) fn admitting(self, tokenless: Tokenless) -> Self {

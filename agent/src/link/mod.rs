@@ -16,7 +16,9 @@ mod succession;
 pub mod translate;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::OptionFuture;
 use meros_agent_base::host::Host;
 use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::registration::Registration;
@@ -86,6 +88,7 @@ pub(crate) struct Link {
     secrets: Option<Arc<SecretClient>>,
     /// Those of its Hello.
     features: Vec<String>,
+    master_allows_root: Arc<AtomicBool>,
 }
 
 impl Link {
@@ -107,6 +110,7 @@ impl Link {
             fetch_ahead: None,
             secrets: None,
             features: vec![meros_secrets::AGENT_FEATURE.to_owned()],
+            master_allows_root: Arc::default(),
         };
         (link, handle)
     }
@@ -126,6 +130,11 @@ impl Link {
         Self { secrets: Some(secrets), ..self }
     }
 
+    /// The same link, which notes there whether its master allows tasks of root.
+    pub(crate) fn noting(self, master_allows_root: Arc<AtomicBool>) -> Self {
+        Self { master_allows_root, ..self }
+    }
+
     /// The same link, with further features in its Hello.
     pub(crate) fn announcing(mut self, features: Vec<String>) -> Self {
         self.features.extend(features);
@@ -141,9 +150,10 @@ impl Link {
     /// `inbox`.
     pub(crate) async fn run(mut self, inbox: impl Into<Mailbox>, done: CancellationToken) {
         let inbox = inbox.into();
-        let mut said = false;
+        let (mut said, mut identities) = (false, self.dialling.identities.clone());
         loop {
             let master = self.masters.choose();
+            identities.iter_mut().for_each(watch::Receiver::mark_unchanged);
             match self.talk_to(&master, &inbox, &done).await {
                 Ended::Asked => return,
                 Ended::Referred => continue,
@@ -182,6 +192,10 @@ impl Link {
             let wait = self.backoff.next_wait(self.masters.len());
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
+                // The masters may have refused the last certificate.
+                Some(Ok(())) = OptionFuture::from(identities.as_mut().map(|it| it.changed())) => {
+                    self.backoff.start_over();
+                }
                 () = done.cancelled() => return,
             }
         }
@@ -208,6 +222,7 @@ impl Link {
             }
         };
         session.secrets.clone_from(&self.secrets);
+        self.master_allows_root.store(session.allows_root, Ordering::Relaxed);
         self.sessions += 1;
         let number = self.sessions;
         info!(master, session = number, "connected to the master");

@@ -88,6 +88,7 @@ pub(super) struct Session {
     registered: bool,
     /// Masters before 0.4.0 don't say which tasks have open requests.
     sends_routed_tasks: bool,
+    pub(super) allows_root: bool,
     /// Goodbye was said: the master ends the stream, which is no loss then.
     leaving: bool,
     /// Why the master won't have this agent now.
@@ -166,6 +167,7 @@ impl Session {
                         .features
                         .iter()
                         .any(|it| it == versions::ROUTED_TASKS),
+                    allows_root: hello.features.iter().any(|it| it == versions::ALLOWS_ROOT),
                     leaving: false,
                     refusal: None,
                     master: String::new(),

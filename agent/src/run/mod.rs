@@ -143,6 +143,7 @@ async fn run_role(
         membership: Some(membership.clone()),
         ..Dialling::default()
     };
+    let link = link.noting(Arc::clone(&config.containers.master_allows_root));
     let link = link.announcing(Vec::from_iter(config.tls.feature()));
     let link = link.dialling(dialling).announcing(recovery::runtime_features(
         &config,
@@ -241,6 +242,7 @@ async fn run_role(
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)
     });
+    let registration = link.registration();
     let link = spawn(link.run(inbox.clone(), link_done.clone()));
     let api = Api::new(Arc::clone(&host), inbox.clone(), guard, plugins.disabled_endpoints)
         .hearing_over(streams.clone())
@@ -248,6 +250,7 @@ async fn run_role(
         .asking(features.runtimes.clone())
         .accessing(access)
         .admitting(tokenless)
+        .following(registration)
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(features.fetches.clone())
         .forwarding(syslog)

@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ipnet::Ipv4Net;
 use meros_agent_base::flag_value::size;
@@ -88,7 +90,7 @@ pub struct Flags {
     #[arg(long, env = "MEROS_USERNS_REMAP", value_name = "ID", value_parser = clap::value_parser!(u32).range(65_536..4_000_000_000))]
     pub userns_remap: Option<u32>,
 
-    /// Tasks of these users have root's rights to their host paths, as with Docker, and may have the option userns=host. It amounts to root on this host. Namespaces without the privilege `host` never get it.
+    /// Tasks of these users have root's rights to their host paths, as with Docker, and may have the option userns=host. It amounts to root on this host. Namespaces without the privilege `host` never get it, and other users than root don't while the masters have ACLs or --root-submissions=false.
     #[arg(
         long,
         env = "MEROS_USERNS_TRUSTED_USERS",
@@ -96,6 +98,10 @@ pub struct Flags {
         value_delimiter = ','
     )]
     pub userns_trusted_users: Vec<String>,
+
+    /// What the leading master has said last. Unless any task could be root's anyway, only root is trusted.
+    #[arg(skip)]
+    pub master_allows_root: Arc<AtomicBool>,
 
     /// Keep tasks in the cgroup that systemd delegates to the package's unit tasks-of-meros.service.
     #[arg(long, env = "MEROS_SYSTEMD_CGROUP")]
@@ -172,6 +178,8 @@ impl Flags {
         let user = spec.user.as_deref().unwrap_or(super::process_user::ROOT);
         !spec.is_confined
             && !spec.is_nested_by_api
+            && (user == super::process_user::ROOT
+                || self.master_allows_root.load(Ordering::Relaxed))
             && self.userns_trusted_users.iter().any(|it| it == user)
     }
 
