@@ -13,7 +13,7 @@ use meros_cli_tasks::{container, cp, exec, job, logs, port_forward, priorities, 
 
 use crate::commands::join_token;
 use crate::commands::{
-    agent, compose, debug, events, frameworks, maintenance, masters, plugin, roles, status,
+    agent, compose, debug, events, frameworks, host, maintenance, masters, plugin, roles, status,
     upgrade, version, weights, why,
 };
 
@@ -69,6 +69,9 @@ pub(crate) enum Verb {
     Master(masters::Order),
     #[command(subcommand)]
     Marathon(marathon::Verb),
+    /// List the hosts with their roles, or remove one
+    #[command(subcommand)]
+    Host(host::Verb),
     /// Print the commands with which hosts join the cluster
     JoinToken(join_token::Flags),
     /// Show what an upgrade of Meros waits for, or finalize it
@@ -179,6 +182,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Agent(verb) => agent::run(verb).await,
         Verb::Master(order) => masters::run(order).await,
         Verb::Marathon(verb) => marathon::run(verb).await,
+        Verb::Host(verb) => host::run(verb).await,
         Verb::JoinToken(flags) => join_token::run(flags).await,
         Verb::Upgrade(flags) => upgrade::run(flags).await,
         Verb::Maintenance(order) => maintenance::run(order).await,

@@ -1,6 +1,6 @@
 //! `meros master VERB`: lists the masters, and changes the members and the leader.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Subcommand;
 use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RenewedAuthority, TokenOrder};
@@ -17,8 +17,6 @@ use meros_objects::kinds::pause::Pause;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-/// A new leader has heard from all running masters by then.
-const SILENCE: Duration = Duration::from_secs(3);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -96,9 +94,6 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         names_of,
         confirmation,
     )?;
-    if removes && found.active {
-        check_majority(&master, &found).await?;
-    }
     let (path, body) =
         (format!("/masters/{path}"), json!(MemberOrder { master: found.id.clone() }));
     master.call(Method::POST, &path, Some(&body)).await?;
@@ -109,38 +104,41 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn check_majority(api: &Api, leaving: &Master) -> Result<(), Failure> {
-    let latest = Instant::now() + SILENCE;
-    loop {
-        let missed =
-            api.get::<Masters>("/masters").await?.missed_without(&leaving.address).join(" and ");
-        if missed.is_empty() {
-            return Ok(());
-        }
-        if Instant::now() >= latest {
-            return Err(Failure::new(format!(
-                "the other masters would have no majority without {missed}"
-            ))
-            .hint("start what is down, or remove that first"));
-        }
-        tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
-    }
-}
-
 /// The state store's group follows the registry's, and may need the removed master's vote for that.
 async fn wait_until_removed(api: &Api, removed: &Master) -> Result<(), Failure> {
-    let is_done = |all: Masters| {
+    let is_done = |all: &Masters| {
         all.masters.iter().all(|it| it.id != removed.id) && !all.leaving.contains(&removed.id)
     };
-    let waiting = async {
-        while !api.get("/masters").await.is_ok_and(is_done) {
-            tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
-        }
-    };
-    tokio::time::timeout(REMOVAL_TIMEOUT, waiting).await.map_err(|_| {
+    wait_until(api, is_done).await.ok_or_else(|| {
         Failure::new(format!("the removal of master {} isn't complete", removed.address))
             .hint("keep it running until `meros master list` no longer shows it")
     })
+}
+
+async fn wait_until(api: &Api, holds: impl Fn(&Masters) -> bool) -> Option<()> {
+    let waiting = async {
+        while !api.get("/masters").await.is_ok_and(|all| holds(&all)) {
+            tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(REMOVAL_TIMEOUT, waiting).await.ok()
+}
+
+/// Removes a master for `meros host remove`, also the leader. `api` reaches the other masters.
+pub(super) async fn remove(api: &Api, master: &Master, all: &Masters) -> Result<(), Failure> {
+    let order = |id: &str| json!(MemberOrder { master: id.to_owned() });
+    let mut successors =
+        all.masters.iter().filter(|it| it.id != master.id && it.active && it.votes());
+    if let Some(successor) = successors.next().filter(|_| master.leads()) {
+        api.call(Method::POST, "/masters/transfer", Some(&order(&successor.id))).await?;
+        let is_led_by_other =
+            |all: &Masters| all.masters.iter().any(|it| it.leads() && it.id != master.id);
+        let transferred = wait_until(api, is_led_by_other).await;
+        transferred
+            .ok_or_else(|| Failure::new(format!("master {} still leads", master.address)))?;
+    }
+    api.call(Method::POST, "/masters/remove", Some(&order(&master.id))).await?;
+    wait_until_removed(api, master).await
 }
 
 async fn resume(cluster: &Cluster) -> Result<(), Failure> {

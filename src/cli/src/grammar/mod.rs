@@ -32,6 +32,7 @@ const NOUNS: &[(&str, &[&str])] = &[
     ("gateway", &["gateways"]),
     ("agent", &["agents", "node", "nodes"]),
     ("master", &["masters"]),
+    ("host", &["hosts"]),
     ("namespace", &["namespaces", "ns"]),
     ("secret", &["secrets"]),
     ("config", &["configs"]),

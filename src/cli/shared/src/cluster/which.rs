@@ -22,6 +22,10 @@ pub struct Which {
 }
 
 impl Which {
+    pub fn new(agent: String, confirmation: Confirmation, cluster: Cluster) -> Self {
+        Self { agent, confirmation, cluster }
+    }
+
     pub fn master(&self) -> Api {
         Api::master(&self.cluster.master)
     }

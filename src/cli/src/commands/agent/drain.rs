@@ -52,6 +52,22 @@ pub(crate) struct Flags {
     cancel: bool,
 }
 
+/// Moves an agent's tasks and named volumes to other agents, and waits for that.
+pub(crate) async fn evacuate(which: Which) -> Result<(), Failure> {
+    let (deadline, grace, keep) = (None, None, None);
+    run(Flags {
+        which,
+        deadline,
+        grace,
+        gone: false,
+        move_volumes: true,
+        keep,
+        no_wait: false,
+        cancel: false,
+    })
+    .await
+}
+
 /// Drains the agent, and waits until it is drained.
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = flags.which.master();

@@ -9,13 +9,14 @@ use meros_cli_shared::cluster::agents::{Agent, Agents, State, naming};
 use meros_cli_shared::cluster::reservations;
 use meros_cli_shared::cluster::which::{self, Which};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::task::list::View;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-mod drain;
+pub(super) mod drain;
 mod list;
 mod reserve;
 pub(crate) mod show;
@@ -144,34 +145,41 @@ async fn remove(which: Which) -> Result<(), Failure> {
         Some(lost) => failure.hint(lost),
         None => failure,
     })?;
-    let (title, state) = (agent.title(), agent.state());
     // A host that has got a new disk is a new agent with the same host name.
-    if let Some(lost) = lost.filter(|_| state == State::Active) {
-        which.confirmation.ask_or_warn(&format!("agent {title} is active; {lost}"))?;
+    if let Some(lost) = lost.filter(|_| agent.state() == State::Active) {
+        which.confirmation.ask_or_warn(&format!("agent {} is active; {lost}", agent.title()))?;
     }
-    let details = details(&master, &agent).await?;
+    let drain = format!("`meros agent drain --gone {}`", agent.id);
+    confirm_removal(&master, &agent, &drain, which.confirmation).await?;
+    master.operator_call("mark_agent_gone", naming(&agent)).await?;
+    outln!("agent {} is gone", agent.id);
+    Ok(())
+}
+
+/// Asks before tasks end or volumes are given up. `drain` is what would move the tasks first.
+pub(super) async fn confirm_removal(
+    master: &Api,
+    agent: &Agent,
+    drain: &str,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    let (title, state) = (agent.title(), agent.state());
+    let details = details(master, agent).await?;
     let volumes = Vec::from_iter(reservations::all(&details).map(reservations::name)).join(", ");
     if agent.has_tasks() {
         let concern = format!("this ends all tasks of agent {title} at once, which is {state}");
-        which.confirmation.require(&concern).map_err(|failure| {
-            failure.hint(format!(
-                "`meros agent drain --gone {}` moves them first; --yes confirms",
-                agent.id
-            ))
-        })?;
+        let hint = format!("{drain} moves them first; --yes confirms");
+        confirmation.require(&concern).map_err(|failure| failure.hint(hint))?;
     }
     if !volumes.is_empty() {
         let concern =
             format!("this gives up the data in the persistent volumes of {title}: {volumes}");
-        which.confirmation.require(&concern)?;
+        confirmation.require(&concern)?;
     } else if details.is_null() {
         let concern = format!("this gives up any persistent volumes of {title}, which is {state}");
-        which.confirmation.ask_or_warn(&concern)?;
+        confirmation.ask_or_warn(&concern)?;
     }
-    volume::confirm_leaving(&master, &agent.id, which.confirmation).await?;
-    master.operator_call("mark_agent_gone", naming(&agent)).await?;
-    outln!("agent {} is gone", agent.id);
-    Ok(())
+    volume::confirm_leaving(master, &agent.id, confirmation).await
 }
 
 /// `None` if no agent is unreachable.

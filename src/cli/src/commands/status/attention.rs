@@ -24,7 +24,7 @@ use meros_sdk::http::StatusCode;
 use meros_web::attention::{self, Problem};
 use serde_json::{Value, json};
 
-use crate::commands::upgrade;
+use crate::commands::{host, upgrade};
 
 /// Of each kind, unless the table is wide.
 const SHOWN_MAX: usize = 10;
@@ -81,6 +81,7 @@ pub(super) async fn find(
         findings.take("jobs", all_jobs(batch).await, frameworks::runs(&summary, frameworks::BATCH));
     let mut all = Vec::from_iter(masters.masters.iter().filter_map(of_master));
     all.extend(upgrade::problem(master).await);
+    all.extend(host::problems(master).await);
     // A cause comes before its victims.
     all.extend(Quotas::read(master).await.attention());
     all.extend(agents.iter().filter_map(of_agent));
@@ -130,7 +131,7 @@ pub(super) fn print(Findings { problems: all, unchecked }: &Findings, format: Fo
     if left_out > 0 {
         outln!("and {left_out} more, which `-o wide` lists");
     }
-    if all.iter().any(|it| !matches!(it.kind, "backup" | "cluster" | "usage")) {
+    if all.iter().any(|it| !matches!(it.kind, "backup" | "cluster" | "host" | "usage")) {
         outln!("`meros why NAME` explains");
     }
 }
