@@ -59,6 +59,9 @@ enum Verb {
     Join(Box<setup::Join>),
     /// Take this host out of its cluster, and delete its data
     Leave(setup::Leave),
+    /// Follow a changed address of this host. systemd runs it at each boot
+    #[command(hide = true)]
+    FollowAddress(setup::FollowAddress),
     /// Run a master; list, change, back up or restore the masters
     Master(Box<MasterLine>),
     /// Run an agent on this host; list, show, label, drain or remove agents
@@ -182,6 +185,7 @@ fn main() -> ExitCode {
         }
         Verb::Init(flags) => carry_out(setup::init(*flags)),
         Verb::Join(flags) => carry_out(setup::join(*flags)),
+        Verb::FollowAddress(flags) => carry_out(setup::follow_address(flags)),
         Verb::Leave(flags) => carry_out(setup::leave(flags)),
         Verb::Master(master) => {
             let MasterLine { flags, vault, programs } = *master;

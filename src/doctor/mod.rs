@@ -62,6 +62,7 @@ pub(crate) fn run(flags: &Flags) -> ExitCode {
         ("cgroups", containers::cgroups()),
         ("namespaces", containers::namespaces(docker.is_usable)),
         ("docker", vec![docker.finding]),
+        ("address", Vec::from_iter(crate::setup::lost_address().map(Finding::Problem))),
         ("nftables", network::nftables()),
         ("firewall", firewalls::check(&own)),
         ("networks", cluster_network::check(flags.master.as_deref())),

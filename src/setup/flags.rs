@@ -45,6 +45,14 @@ pub(crate) struct Leave {
     pub(super) force: bool,
 }
 
+/// Arguments of `meros follow-address`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FollowAddress {
+    /// The roles have started: get what they need at a new address
+    #[arg(long)]
+    pub(super) finish: bool,
+}
+
 /// What `init` and `join` share. An option that is left out keeps the value of an earlier run.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Options {
@@ -82,6 +90,9 @@ pub(super) struct Options {
     /// Add a gateway to a server that was converted or set up without one
     #[arg(long, conflicts_with = "no_gateway", help_heading = SERVERS)]
     pub(super) gateway: bool,
+    /// The addresses of all servers, after all of them have changed
+    #[arg(long, value_name = "IP,...", value_delimiter = ',', value_parser = host_address, help_heading = SERVERS)]
+    pub(super) servers: Vec<IpAddr>,
     /// Further names and addresses for the server's certificate
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = parse_server_name, help_heading = SERVERS)]
     pub(super) tls_names: Vec<String>,

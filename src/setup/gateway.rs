@@ -2,7 +2,6 @@
 //! become a master.
 
 use std::os::unix::fs::lchown;
-use std::time::SystemTime;
 
 use meros_cli::Failure;
 use meros_runtime::tls::token::Invitation;
@@ -16,8 +15,8 @@ use super::{contexts, users};
 /// Does nothing if it has a valid certificate and knows the masters.
 pub(super) async fn equip(admin: &Admin) -> Result<(), Failure> {
     let (file, user) = (host::identity_file(Role::Gateway)?, users::of_role(Role::Gateway)?);
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let is_certified = matches!(host::identity(Role::Gateway), Ok(Some(it)) if it.until() > now);
+    let is_certified =
+        matches!(host::identity(Role::Gateway), Ok(Some(it)) if it.time_left().is_some());
     if !is_certified || host::own_settings(Role::Gateway)?.get("MASTER").is_none() {
         let invitation = admin.join_tokens().await?.master.parse::<Invitation>();
         let invitation = invitation.map_err(at("a join token"))?;

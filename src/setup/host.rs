@@ -43,6 +43,10 @@ pub(super) enum Mark {
     Ready,
     /// The cluster has removed this host, and only its files are left.
     Left,
+    /// The host has a new address, and the certificates, tokens and context that name it may still be the old ones.
+    Moved,
+    /// Another host has been running with this one's identity. No role starts here.
+    Copy,
 }
 
 impl Mark {
@@ -52,6 +56,8 @@ impl Mark {
             Self::Refused(role) => file(&format!("{}.refused", role.name())),
             Self::Ready => file("ready"),
             Self::Left => file("left"),
+            Self::Moved => file("moved"),
+            Self::Copy => file("copy"),
         }
     }
 
@@ -160,7 +166,11 @@ fn read_settings(path: &Path) -> Result<Settings, Failure> {
 /// Stores the settings of all roles, and marks those for a restart whose settings have changed.
 pub(super) fn store(all: &BTreeMap<Role, Settings>) -> Result<(), Failure> {
     if !roles().is_empty() {
-        return all.iter().try_for_each(|(role, new)| change(*role, |own| own.clone_from(new)));
+        // The first role says which address the host has, so it changes last.
+        return all
+            .iter()
+            .rev()
+            .try_for_each(|(role, new)| change(*role, |own| own.clone_from(new)));
     }
     forget()?;
     let folder = Path::new(UNFINISHED);

@@ -16,7 +16,7 @@ use super::flags::Leave;
 use super::host::{self, Mark, at};
 use super::role::Role;
 use super::services::{Services, require, retry};
-use super::{contexts, supervisor, systemd};
+use super::{address, contexts, supervisor, systemd};
 
 /// For an answer of the masters, which may be electing a leader.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -43,7 +43,16 @@ pub(crate) async fn leave(flags: Leave) -> Result<(), Failure> {
     }
     let services = Services::present()?;
     if !host::roles().is_empty() && !Mark::Left.is_set() {
-        withdraw(&roles, &flags, services.as_ref()).await?;
+        // A copy has the original's keys, with which it would remove that host.
+        let is_copy = match address::find_move(None).await {
+            Err(_) if Mark::Copy.is_set() => true,
+            found => found.map(|_| false)?,
+        };
+        if !is_copy {
+            withdraw(&roles, &flags, services.as_ref()).await?;
+        } else if !flags.force {
+            check_volumes(&inventory().await?)?;
+        }
         Mark::Left.set()?;
     }
     stop(&roles, services.as_ref()).await?;

@@ -14,9 +14,11 @@ mod start;
 
 mod leave;
 
+mod address;
 mod admin;
 mod contexts;
 mod env_file;
+mod equip;
 mod gateway;
 mod host;
 mod plan;
@@ -27,10 +29,11 @@ mod supervisor;
 mod systemd;
 mod users;
 
+pub(crate) use address::loss as lost_address;
 pub(crate) use admin::own_master;
-pub(crate) use flags::{Init, Join, Leave};
+pub(crate) use flags::{FollowAddress, Init, Join, Leave};
 pub(crate) use host::agents_cni_settings;
 pub(crate) use leave::leave;
 pub(crate) use ports::Ports;
-pub(crate) use start::{init, join};
+pub(crate) use start::{follow_address, init, join};
 pub(crate) use supervisor::enter_if_supervised;

@@ -2,25 +2,25 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, UdpSocket};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 use std::{env, fs};
 
 use meros_agent::host_probes;
+use meros_api::masters::Masters;
 use meros_cli::{Failure, errln, join_token, outln};
 use meros_master::backup::RecoveryKey;
-use meros_runtime::tls::certificate::agent_name;
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::enrol;
 use meros_runtime::tls::identity::Identity;
 use meros_runtime::tls::token::{Digest, Invitation};
 use meros_sdk::http::{StatusCode, trust_authorities};
-use tokio::net::TcpStream;
 
+use super::address::{self, Move};
 use super::admin::Admin;
-use super::flags::{Init, Join, Options};
+use super::equip::{check, equip, revoke_former_tokens, token_name};
+use super::flags::{FollowAddress, Init, Join, Options};
 use super::host::{self, Mark, at};
 use super::plan::networks::{self, Abilities, POOL};
 use super::plan::{self, Found, Request};
@@ -28,7 +28,7 @@ use super::ports::Ports;
 use super::role::{self, Role, Settings};
 use super::services::{Services, require};
 use super::supervisor::Supervisor;
-use super::{contexts, gateway, systemd, users};
+use super::{contexts, systemd, users};
 use crate::doctor;
 
 /// One run of either command.
@@ -51,6 +51,37 @@ pub(crate) async fn init(flags: Init) -> Result<(), Failure> {
 
 pub(crate) async fn join(flags: Join) -> Result<(), Failure> {
     run(Some(&flags.invitation), &flags.options, None).await
+}
+
+/// Under systemd, does at each boot what the command with --foreground does about a changed address.
+pub(crate) async fn follow_address(flags: FollowAddress) -> Result<(), Failure> {
+    // Otherwise `init` or `join` is starting the roles.
+    let Ok(_lock) = host::take("follow-address") else { return Ok(()) };
+    if flags.finish {
+        let options = &Options { timeout: Duration::from_secs(90), ..Options::default() };
+        let start = Start {
+            invitation: None,
+            options,
+            services: Services::Systemd,
+            refused: Cell::default(),
+        };
+        return if Mark::Moved.is_set() { start.bring_up(false).await } else { Ok(()) };
+    }
+    if let Some(change) = address::find_move(None).await? {
+        begin_move(change)?;
+        // The first role says which address the host has, so it changes last.
+        for role in host::roles().into_iter().rev() {
+            let operators = host::operators_settings(role)?;
+            host::change(role, |own| plan::moves::relocate(own, &operators, change))?;
+        }
+    }
+    address::remember_interface()
+}
+
+fn begin_move(change: Move) -> Result<(), Failure> {
+    outln!("This host moves from {} to {}.", change.from, change.to);
+    contexts::remove(&contexts::name(change.from));
+    Mark::Moved.set()
 }
 
 async fn run(
@@ -124,12 +155,15 @@ impl Start<'_> {
             master.own.iter_mut().for_each(|own| own.remove("JOIN"));
         }
         let known = || found.values().find_map(|it| it.own.as_ref()?.advertised_ip());
-        let advertised = self.options.advertise.or_else(known);
+        let is_ready = Mark::Ready.is_set();
+        let change =
+            if is_ready { address::find_move(self.options.advertise).await? } else { None };
+        let advertised = self.options.advertise.or_else(known).filter(|_| !is_ready);
         // Behind NAT that is right, so it isn't refused.
-        if let Some(address) = advertised.filter(|it| UdpSocket::bind((*it, 0)).is_err()) {
+        if let Some(address) = advertised.filter(|it| !address::is_own(*it)) {
             errln!(
                 "warning: {address} isn't an address of this host. Unless it is forwarded here, no other host \
-                 reaches this one: `meros leave`, and begin again"
+                 reaches this one: repeat the command with another --advertise"
             );
         }
         let route_address = match self.invitation {
@@ -139,8 +173,7 @@ impl Start<'_> {
             None => role::default_route_address(),
         };
         let (invitation, options) = (self.invitation, self.options);
-        let request =
-            Request { invitation, options, route_address, is_ready: Mark::Ready.is_set() };
+        let request = Request { invitation, options, route_address, is_ready, change };
         let mut all = plan::plan(&request, &found)?;
         let wanted = options.network_pool.as_deref();
         let abilities = Abilities {
@@ -173,12 +206,16 @@ impl Start<'_> {
         }
         options.files().try_for_each(|file| users::require_readable(file))?;
         if let Some(backup) = backup {
-            // The backup says whether its cluster enforces them.
-            all.values_mut().for_each(|own| own.remove(plan::ENFORCE_QUOTAS));
+            // The backup has its cluster's policies.
+            for own in all.values_mut() {
+                plan::POLICIES.iter().for_each(|policy| own.remove(policy));
+            }
             let master = found[&Role::Master].operators.under(&all[&Role::Master]);
             restore(backup, &master.work_dir(Role::Master))?;
         }
+        change.map(begin_move).transpose()?;
         host::store(&all)?;
+        address::remember_interface()?;
         warnings.extend(doctor::firewall_advice(&Ports::of_host()));
         warnings.iter().for_each(|warning| errln!("warning: {warning}"));
         if matches!(self.services, Services::Systemd) {
@@ -276,6 +313,13 @@ impl Start<'_> {
         if let Some(admin) = admin.as_ref().filter(|_| roles.contains(&Role::Master)) {
             self.create_pool(admin).await?;
         }
+        if let Some(admin) = admin.as_ref().filter(|_| Mark::Moved.is_set()) {
+            self.until(Role::Master, async || revoke_former_tokens(admin).await).await?;
+            if host::token_file(contexts::TOKEN_HOLDER).exists() {
+                store_context(&self.until(Role::Master, async || admin.masters().await).await?)?;
+            }
+        }
+        Mark::Moved.clear()?;
         Mark::Ready.set()?;
         match &admin {
             Some(admin) if reports && self.invitation.is_none() => self.welcome(admin).await?,
@@ -295,7 +339,14 @@ impl Start<'_> {
     async fn bring_up_master(&self) -> Result<Admin, Failure> {
         self.services.start(Role::Master).await?;
         let address = host::settings(Role::Master)?.master_address();
-        let admin = self.until(Role::Master, async || Admin::of_own_master()).await?;
+        let with_valid_key = async || {
+            // The master replaces an expired certificate at its start, and this process reads it only once.
+            let has_lapsed =
+                host::identity(Role::Master)?.is_some_and(|it| it.time_left().is_none());
+            require(!has_lapsed, "its certificate isn't valid at this host's time")?;
+            Admin::of_own_master()
+        };
+        let admin = self.until(Role::Master, with_valid_key).await?;
         // A leader that isn't converted yet takes neither tokens nor this master's key.
         let must_lead = self.invitation.is_none() && !Mark::Ready.is_set();
         let is_up = async || {
@@ -355,10 +406,7 @@ impl Start<'_> {
         let authority = host::identity_file(Role::Master)?.with_file_name(contexts::AUTHORITY);
         let authority = fs::read_to_string(&authority).map_err(at(&authority))?;
         host::write(&host::file(contexts::AUTHORITY), &authority, 0o644)?;
-        contexts::store(
-            &context,
-            &Admin::at(masters.masters.iter().map(|it| &it.address)).servers,
-        )?;
+        store_context(&masters)?;
 
         outln!("This host is a server of the cluster.\n");
         outln!("web UI   https://{address}");
@@ -366,7 +414,7 @@ impl Start<'_> {
         outln!("context  {context}, which commands now use\n");
         if address.ip().is_loopback() {
             errln!(
-                "warning: no other host reaches {}; `meros leave`, and begin again with --advertise",
+                "warning: no other host reaches {}; repeat the command with --advertise",
                 address.ip()
             );
         }
@@ -394,6 +442,11 @@ impl Start<'_> {
         let patience = self.options.timeout.max(Duration::from_secs(1));
         self.services.until(role, patience, attempt, || self.refused.set(Some(role))).await
     }
+}
+
+fn store_context(masters: &Masters) -> Result<(), Failure> {
+    let name = contexts::name(host::settings(Role::Master)?.master_address().ip());
+    contexts::store(&name, &Admin::at(masters.masters.iter().map(|it| &it.address)).servers)
 }
 
 fn find(role: Role, options: &Options) -> Result<Found, Failure> {
@@ -459,72 +512,4 @@ async fn take_lead_with_password(admin: &Admin, address: &str) -> Result<(), Fai
     );
     let done = command.output().await.map_err(at("meros"))?;
     require(done.status.success(), String::from_utf8_lossy(&done.stderr).trim())
-}
-
-/// Gives a role beside the master the tokens that it lacks.
-async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
-    if role == Role::Gateway {
-        return gateway::equip(admin).await;
-    }
-    let is_invited = host::own_settings(role)?.get(role.join_variable()).is_some();
-    if !is_invited || host::identity(role)?.is_none() {
-        let tokens = admin.join_tokens().await?;
-        let invitation = if role == Role::Agent { tokens.agent } else { tokens.master };
-        let invitation =
-            invitation.parse().map_err(|error| Failure::new(format!("a join token: {error}")))?;
-        host::change(role, |own| plan::invite(own, role, &invitation))?;
-    }
-    if !role.is_framework() || host::operators_settings(role)?.has_password() {
-        return Ok(());
-    }
-    let (file, settings) = (host::token_file(role.name()), host::settings(role)?);
-    if admin.name_of_token(&file).await?.is_none() {
-        let principal = settings.get("MESOS_AUTHENTICATION_PRINCIPAL").unwrap_or(role.name());
-        let name = token_name(role.name(), own_address(&settings)?);
-        let token = admin.create_token(&name, principal, "system-framework").await?;
-        Mark::Restart(role).set()?;
-        host::write(&file, &(token + "\n"), 0o600)?;
-    }
-    users::give_tree(&file, &users::service_user()?).map_err(at(&file))?;
-    host::change(role, |own| own.set("MESOS_AUTHENTICATION_SECRET_FILE", file.display()))
-}
-
-fn own_address(framework: &Settings) -> Result<IpAddr, Failure> {
-    if host::roles().contains(&Role::Master) {
-        return Ok(host::settings(Role::Master)?.master_address().ip());
-    }
-    let masters = framework.get("MASTER").unwrap_or_default().replace("https://", "");
-    Ok(role::route_address(&Vec::from_iter(masters.split(',').map(str::to_owned))))
-}
-
-/// Each host has its own tokens, which it revokes when it leaves. The masters recognize them by this name.
-fn token_name(holder: &str, address: IpAddr) -> String {
-    format!("{holder}-{address}").replace(['.', ':'], "-").trim_end_matches('-').to_owned()
-}
-
-/// Succeeds if a role beside the master works.
-async fn check(role: Role, admin: Option<&Admin>) -> Result<(), Failure> {
-    let settings = host::settings(role)?;
-    let identity = host::identity(role)?.ok_or_else(|| Failure::new("it has no certificate"))?;
-    let address = settings.local_address(role);
-    TcpStream::connect(address)
-        .await
-        .map_err(|error| Failure::new(format!("{address}: {error}")))?;
-    if role == Role::Gateway {
-        return Ok(());
-    }
-    if role.is_framework() {
-        let Some(admin) = admin else { return Ok(()) };
-        let name = settings.get("FRAMEWORK_NAME").unwrap_or(role.name());
-        return require(admin.has_framework(name).await?, "it hasn't subscribed");
-    }
-    // A master puts the id there after the agent has registered.
-    let unregistered = "it hasn't registered";
-    let name = identity.certificate().agent_name().ok_or_else(|| Failure::new(unregistered))?;
-    let id = host::inventory()?.id.filter(|id| agent_name(id) == Some(name));
-    let id = id.ok_or_else(|| Failure::new(unregistered))?;
-    match admin {
-        Some(admin) => require(admin.has_agent(&id).await?, unregistered),
-        None => Ok(()),
-    }
 }

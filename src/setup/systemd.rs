@@ -18,7 +18,8 @@ macro_rules! units {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("../packaging/systemd/", $name)))),*] };
 }
 
-const UNITS: [(&str, &str); 7] = units![
+const UNITS: [(&str, &str); 8] = units![
+    "meros-address.service",
     "meros-master.service",
     "meros-agent.service",
     "meros-marathon.service",

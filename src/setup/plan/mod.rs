@@ -3,6 +3,7 @@
 //! A role that has run before is *converted*: it gets what a secure cluster needs, and keeps its ports, addresses and
 //! names. Defaults are chosen only once, so that later runs change only what their options name.
 
+pub(super) mod moves;
 pub(super) mod networks;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use meros_cli::Failure;
 use meros_runtime::tls::Party;
 use meros_runtime::tls::token::Invitation;
 
+use super::address::Move;
 use super::flags::Options;
 use super::role::{Role, Settings};
 use super::users::TASK_USER;
@@ -23,8 +25,8 @@ pub(super) const BATCH_PORT: u16 = 5053;
 /// A century: the scheduler API has no value for "never".
 const FAILOVER_TIMEOUT_SECS: u64 = 100 * 365 * 24 * 3_600;
 
-/// The variable with which the first master of a new cluster turns the enforcement of quotas on.
-pub(super) const ENFORCE_QUOTAS: &str = "ENFORCE_QUOTAS";
+/// The variables with which the first master of a new cluster turns its policies on.
+pub(super) const POLICIES: [&str; 2] = ["ENFORCE_QUOTAS", "REPLACE_DEAD_HOSTS"];
 
 /// The variable with the users whose tasks have root's rights to host paths.
 const TRUSTED_USERS: &str = "USERNS_TRUSTED_USERS";
@@ -62,6 +64,7 @@ pub(super) struct Request<'a> {
     pub(super) route_address: IpAddr,
     /// Whether the host has worked as a member before.
     pub(super) is_ready: bool,
+    pub(super) change: Option<Move>,
 }
 
 impl Request<'_> {
@@ -102,14 +105,16 @@ pub(super) fn plan(
         check_no_tasks(request, &roles, &found[&Role::Agent])?;
         roles.extend(Some(Role::Agent).filter(|agent| !roles.contains(agent)));
     }
-    let address = address(request, &roles, found)?;
+    let address = address(request, &roles, found);
     let is_server = roles.contains(&Role::Master);
-    let has_acls = |role: &Role| {
-        let is_given =
-            given(request.options, *role).is_ok_and(|all| all.iter().any(|it| it.0 == "ACLS"));
-        is_given || found[role].operators.get("ACLS").is_some()
-    };
-    let has_acls = Role::ALL.iter().any(has_acls);
+    let master = &found[&Role::Master];
+    let masters_port =
+        master.operators.under(&master.own.clone().unwrap_or_default()).master_address().port();
+    if !is_server && !request.options.servers.is_empty() {
+        return Err(
+            Failure::new("--servers is for servers").hint("an agent finds them in a new token")
+        );
+    }
     let mut all = BTreeMap::new();
     for role in Role::ALL {
         let given = given(request.options, role)?;
@@ -131,18 +136,26 @@ pub(super) fn plan(
         }
         // A host that joins follows its cluster, and a converted cluster only warns.
         let founds = request.invitation.is_none() && found.own.is_none() && found.ran_as.is_none();
-        if role == Role::Master && founds && found.operators.get(ENFORCE_QUOTAS).is_none() {
-            own.set(ENFORCE_QUOTAS, true);
+        for policy in POLICIES {
+            if role == Role::Master && founds && found.operators.get(policy).is_none() {
+                own.set(policy, true);
+            }
         }
-        // Outside of namespaces, whoever may run a task may also run it as root, unless ACLs forbid that.
+        // Outside of namespaces, whoever may run a task may also run it as root. The agent learns if its masters forbid that.
         let is_new_agent = role == Role::Agent && found.own.is_none() && found.ran_as.is_none();
-        if is_new_agent && !has_acls && found.operators.get(TRUSTED_USERS).is_none() {
+        if is_new_agent && found.operators.get(TRUSTED_USERS).is_none() {
             own.set(TRUSTED_USERS, format!("{TASK_USER},root"));
         }
         if role == Role::Agent && request.options.no_tasks && !found.runs_tasks() {
             own.set("RESOURCES", NO_RESOURCES);
         }
         enrol(&mut own, role, found, request.invitation);
+        if let Some(change) = request.change {
+            moves::relocate(&mut own, &found.operators, change);
+        }
+        if !request.options.servers.is_empty() {
+            moves::name_servers(&mut own, role, &request.options.servers, masters_port);
+        }
         for (name, value) in given {
             if value.is_empty() { own.remove(&name) } else { own.set(&name, value) }
         }
@@ -205,22 +218,13 @@ fn check_no_tasks(request: &Request<'_>, roles: &[Role], agent: &Found) -> Resul
     Ok(())
 }
 
-fn address(
-    request: &Request<'_>,
-    roles: &[Role],
-    found: &BTreeMap<Role, Found>,
-) -> Result<IpAddr, Failure> {
+fn address(request: &Request<'_>, roles: &[Role], found: &BTreeMap<Role, Found>) -> IpAddr {
     let known = roles.iter().map(|role| &found[role]).find_map(|it| match &it.own {
         Some(own) => it.operators.under(own).advertised_ip(),
         None => it.operators.advertised_ip().filter(|ip| !ip.is_loopback()),
     });
-    match (request.options.advertise, known) {
-        (Some(wanted), Some(known)) if request.is_ready && wanted != known => {
-            Err(Failure::new(format!("the cluster knows this host as {known}"))
-                .hint("to change its address, `meros leave` and join again"))
-        }
-        (wanted, known) => Ok(wanted.or(known).unwrap_or(request.route_address)),
-    }
+    let wanted = request.options.advertise.or(request.change.map(|change| change.to));
+    wanted.or(known).unwrap_or(request.route_address)
 }
 
 fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {

@@ -35,6 +35,7 @@ fn after(mut host: Host, line: &str) -> Result<Host, String> {
         options: &Line::parse_from(line.split(' ')).options,
         route_address: [10, 0, 0, 1].into(),
         is_ready: host.values().any(|it| it.own.is_some()),
+        change: None,
     };
     let mut all = plan(&request, &host).map_err(|it| it.to_string())?;
     let abilities = networks::Abilities {
@@ -94,6 +95,7 @@ fn a_converted_role_keeps_its_ports_names_and_user() {
         (Role::Agent, "USERNS_TRUSTED_USERS", Some("meros-task,root"), None),
         (Role::Master, "IP", Some("0.0.0.0"), Some("10.0.0.7")),
         (Role::Master, "ENFORCE_QUOTAS", Some("true"), None),
+        (Role::Master, "REPLACE_DEAD_HOSTS", Some("true"), None),
         (Role::Batch, "MESOS_TASK_DISK", Some("0"), None),
         (Role::Master, "INIT", Some("true"), Some("true")),
     ] {
@@ -102,8 +104,6 @@ fn a_converted_role_keeps_its_ports_names_and_user() {
     }
     let joined = after(host("", &[], false), "master").expect("a further server");
     assert_eq!(setting(&joined, Role::Master, "ENFORCE_QUOTAS"), None);
-    let strict = after(host("MEROS_ACLS=/acls", &[], false), "init").expect("a host with ACLs");
-    assert_eq!(setting(&strict, Role::Agent, "USERNS_TRUSTED_USERS"), None);
 }
 
 #[test]
@@ -157,7 +157,6 @@ fn what_would_harm_the_host_or_have_no_effect_is_refused() {
         (&agent, "master", "is an agent"),
         (&server, "agent", "is a server"),
         (&server, "init --no-agent", "has an agent"),
-        (&server, "init --advertise 10.0.0.2", "knows this host as 10.0.0.1"),
         (&host(PACKAGE, &Role::ALL, false), "master", "the master of another cluster"),
         (&server, "init --no-gateway", "has a gateway"),
         (&server, "init --no-tasks", "may have tasks"),

@@ -1,0 +1,126 @@
+//! The host's address: notices that it has changed, and tells a host that has moved from a copy of one.
+//!
+//! A host follows the interface that had its address. It never takes the address of another one, which may be public
+//! while the private one is only late.
+
+use std::fs;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+use meros_cli::{Failure, errln};
+use meros_proto::ids::AgentId;
+use meros_runtime::client::role::{self, Peer, RoleClient};
+use nix::ifaddrs::getifaddrs;
+use tokio::sync::watch;
+use warp::http::Request;
+
+use super::host::{self, Mark};
+use super::role::Role;
+
+/// The file with the name of the interface that has the host's address.
+const INTERFACE: &str = "interface-v1";
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A change of the address of a host that is a member.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Move {
+    pub(super) from: IpAddr,
+    pub(super) to: IpAddr,
+}
+
+pub(super) fn is_own(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_ok()
+}
+
+/// The address under which the cluster knows this host.
+pub(super) fn known() -> Option<IpAddr> {
+    host::roles().into_iter().find_map(|role| host::settings(role).ok()?.advertised_ip())
+}
+
+/// Says what is wrong if the host has lost its address. One that it never had, as behind NAT, isn't lost.
+pub(crate) fn loss() -> Option<String> {
+    let (known, interface) = (known().filter(|it| !is_own(*it))?, interface()?);
+    let command = if host::roles().contains(&Role::Master) { "init" } else { "join TOKEN" };
+    Some(format!(
+        "the cluster knows this host as {known}, which {interface} no longer has: run `sudo meros {command} --advertise IP`"
+    ))
+}
+
+/// Decides whether a member moves: to `wanted`, or with its interface.
+pub(super) async fn find_move(wanted: Option<IpAddr>) -> Result<Option<Move>, Failure> {
+    let copy = |what: String| {
+        Failure::new(what).hint(
+            "`meros leave` empties it, so that it can join as a new host; if the original is gone for good, \
+             --advertise lets it take its place",
+        )
+    };
+    let Some(from) = known() else { return Ok(None) };
+    if Mark::Copy.is_set() && wanted.is_none() {
+        return Err(copy(format!("this host is a copy of {from}")));
+    }
+    let followed = || first_address(&interface()?, from).filter(|_| !is_own(from));
+    let change = wanted.or_else(followed).filter(|to| *to != from).map(|to| Move { from, to });
+    if let Some(Move { to, .. }) = change.filter(|it| is_own(from) && !is_own(it.to)) {
+        return Err(Failure::new(format!(
+            "the cluster knows this host as {from}, and {to} isn't one of its addresses"
+        )));
+    }
+    if !is_own(from) && (change.is_some() || Mark::Copy.is_set()) && answers_elsewhere(from).await {
+        Mark::Copy.set()?;
+        return Err(copy(format!("this host is a copy of {from}, which is running")));
+    }
+    Mark::Copy.clear()?;
+    if let Some(loss) = loss().filter(|_| change.is_none()) {
+        errln!("warning: {loss}");
+    }
+    Ok(change)
+}
+
+/// Notes the interface whose first address is the host's. A further address may move between hosts, so it isn't followed.
+pub(super) fn remember_interface() -> Result<(), Failure> {
+    let Some(known) = known().filter(|it| is_own(*it)) else { return Ok(()) };
+    let name = addresses().find(|(_, address)| *address == known).map(|(name, _)| name);
+    match name.filter(|name| first_address(name, known) == Some(known)) {
+        name if name == interface() => Ok(()),
+        Some(name) => host::write(&host::file(INTERFACE), &format!("{name}\n"), 0o644),
+        None => host::remove_file(&host::file(INTERFACE)),
+    }
+}
+
+fn interface() -> Option<String> {
+    Some(fs::read_to_string(host::file(INTERFACE)).ok()?.trim().to_owned())
+}
+
+/// The first address of the family of `like` that other hosts could use.
+fn first_address(interface: &str, like: IpAddr) -> Option<IpAddr> {
+    let is_usable = |address: &IpAddr| match address {
+        IpAddr::V4(v4) => like.is_ipv4() && !v4.is_link_local() && !v4.is_loopback(),
+        IpAddr::V6(v6) => like.is_ipv6() && !v6.is_unicast_link_local() && !v6.is_loopback(),
+    };
+    addresses().filter(|(name, _)| name == interface).map(|(_, address)| address).find(is_usable)
+}
+
+fn addresses() -> impl Iterator<Item = (String, IpAddr)> {
+    getifaddrs().into_iter().flatten().filter_map(|entry| {
+        let address = entry.address?;
+        let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+        Some((
+            entry.interface_name,
+            v4.or_else(|| Some(IpAddr::V6(address.as_sockaddr_in6()?.ip())))?,
+        ))
+    })
+}
+
+/// Whether an agent with this host's id proves itself at `address`.
+async fn answers_elsewhere(address: IpAddr) -> bool {
+    let probe = async {
+        let identity = host::identity(Role::Agent).ok()??;
+        let peer = Peer::Agent(AgentId::parse(&host::inventory().ok()?.id?).ok()?);
+        let port = host::settings(Role::Agent).ok()?.local_address(Role::Agent).port();
+        let client = RoleClient::new(watch::channel(Some(Arc::new(identity))).1);
+        let request = Request::get("/health").body(role::whole("")).ok()?;
+        client.send(&peer, &SocketAddr::new(address, port).to_string(), request).await.ok()
+    };
+    tokio::time::timeout(PROBE_TIMEOUT, probe).await.is_ok_and(|answer| answer.is_some())
+}
