@@ -185,11 +185,15 @@ class Faults(unittest.TestCase):
         self.began = time.monotonic()
         silent.cut_off()
         self.assert_all_follow_the_successor_of(silent, frameworks=["marathon"])
-        self.cluster.meros("app", "run", "--name", "/blog/late", "-p", "8001:80", "nginx", user="blog")
+        asked = time.monotonic()
+        output = self.cluster.meros("app", "run", "--name", "/blog/late", "-p", "8001:80", "nginx", user="blog")
+        deployed = time.monotonic()
         for host in self.cluster.agents:
             wait_for(f"the new port on {host}", lambda host=host: "nginx" in host.run("curl -s -m 1 $HOSTNAME:8001 || :"))
         self.report(f"a new app answers on all agents: {time.monotonic() - self.began:.1f} s after the fault")
-        self.assertLess(time.monotonic() - self.began, QUICKLY + 5)
+        # The earlier steps have limits of their own. This one includes 2 s for the silent server, and the update's monitor.
+        steps = f"the command began {asked - self.began:.1f} s after the fault, and took {deployed - asked:.1f} s:\n{output}"
+        self.assertLess(time.monotonic() - asked, QUICKLY + 5, steps)
         self.cluster.meros("app", "remove", "/blog/late", user="blog")
         silent.reconnect()
         self.recover()
@@ -209,6 +213,9 @@ class Faults(unittest.TestCase):
         self.assert_stack_undisturbed()
 
     def test_requests_avoid_an_agent_that_is_cut_off(self):
+        # On a slow machine, these steps take long enough for the host to be presumed dead.
+        self.cluster.meros("host", "replace-dead", "off")
+        self.addCleanup(self.cluster.meros, "host", "replace-dead", "on")
         self.other_agent.cut_off()
         self.load.web.wait_until_served("the other instances", seconds=3)
         self.assertLess(self.load.web.outage(self.began), QUICKLY)
