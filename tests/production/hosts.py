@@ -142,6 +142,16 @@ class Host:
         shell(f"mkfs.ext4 -q -F -m 0 {self.folder}/disk.img")
         self.switch_on()
 
+    def renumber(self, number: int) -> None:
+        """Gives it another address from its next boot on."""
+        self.number, self.address = number, f"10.0.0.{number}"
+
+    def copy_from(self, original: Host) -> None:
+        """Switches it off, and gives it the disk and the services of a host that is off too."""
+        self.switch_off()
+        shell(f"cp --sparse=always {original.folder}/disk.img {self.folder}/disk.img")
+        self._services = dict(original._services)
+
     def cut_off(self) -> None:
         """Drops all packets at the switch. The host's link stays up."""
         self.is_reachable = False

@@ -1,14 +1,16 @@
-"""Hosts that are resized, re-imaged and removed, or that have a firewall."""
+"""Hosts that are resized, re-imaged, lost and removed, or that have a firewall."""
 
 from __future__ import annotations
 
 import json
 import os
 import re
+import sys
+import time
 
-from cluster import IMAGES, MEROS, SETUP, join_tokens, long_test, wait_for, wait_until_ready
+from cluster import IMAGES, MEROS, SETUP, join_tokens, kill, long_test, wait_for, wait_until_ready
 from hosts import shell
-from test_setup import Hosts, eventually, meros, tasks
+from test_setup import Hosts, eventually, meros, sleepers, tasks
 
 OPTIONS = f"--foreground {IMAGES}"
 NFTABLES = """nft 'table inet own {
@@ -28,7 +30,114 @@ def wait_for_redis(host, port):
     wait_for(f"port {port} of {host}", lambda: shell(ping) == "+PONG")
 
 
-class Changes(Hosts):
+class WithDatabase(Hosts):
+    def init(self, host, options=OPTIONS):
+        host.enable(SETUP, f"{MEROS} init {options}")
+        return join_tokens(wait_until_ready(host))
+
+    def three_servers(self, options=OPTIONS):
+        _, self.token = self.init(self.one, options)
+        for host in (self.two, self.three):
+            host.enable(SETUP, f"{MEROS} join {self.token} {options}")
+        for host in (self.two, self.three):
+            wait_until_ready(host)
+        return self.one, self.two, self.three
+
+    def let_lead(self, host):
+        leads = f"{MEROS} masters | grep -E '{host.address}:5050 +leader'"
+        eventually(self.one, f"{leads} || {{ {MEROS} master transfer {host.address}; false; }}")
+
+    def start_database(self, server, host):
+        meros(server, f"agent label {host.address} rack=r1")
+        meros(server, "app run --name db --monitor 0s --constraint node.labels.rack==r1 -p 7000:6379 -v data:/data redis")
+        eventually(server, f"{MEROS} exec db -- sh -c 'redis-cli set order bicycle && redis-cli save && sync /data'")
+
+    def assert_database_returns(self, server):
+        eventually(server, f"timeout 10 {MEROS} exec db -- redis-cli get order | grep bicycle")
+
+
+class Losses(WithDatabase):
+    def start_web(self):
+        meros(self.one, "app run --name web --replicas 3 --monitor 0s --stop-grace-period 0s busybox sleep 99999")
+        meros(self.one, "app run --name keeper --replicas 3 --monitor 0s -v /tmp:/host:ro busybox sleep 99999")
+
+    def test_the_stateless_instances_of_a_dead_leader_run_elsewhere_and_one_command_removes_it(self):
+        with self.logs_on_failure():
+            one, two, three = self.three_servers()
+            self.start_web()
+            self.let_lead(three)
+            eventually(one, f"[ $({MEROS} hosts | grep -c ' up .*+0s') = 3 ]")
+            keepers = tasks(one, "keeper")
+            self.assertIn(three.address, tasks(one, "web").values())
+            self.assertIn(three.address, keepers.values())
+            began = time.monotonic()
+            three.switch_off()
+            wait_for("the replacement", lambda: len(sleepers(one) + sleepers(two)) == 5)
+            print(f"replaced after {time.monotonic() - began:.1f} s ", end="", file=sys.stderr)
+            self.assertIn("is presumed dead", one.log(SETUP) + two.log(SETUP))
+            self.assertRegex(meros(one, "agents"), f"{three.address} .* reconnecting")
+            self.assertEqual(tasks(one, "keeper"), keepers)
+
+            self.assert_refused(one, f"host remove {two.address} --yes", f"no majority without {three.address}")
+            meros(one, f"host remove {three.address} --yes")
+            everything = "".join(meros(one, it) for it in ("hosts", "masters", "agents", "token list"))
+            self.assertNotRegex(everything, "10.0.0.3")
+            wait_for("the keeper's replacement", lambda: len(sleepers(one) + sleepers(two)) == 6)
+
+            self.start_database(one, two)
+            self.let_lead(two)
+            self.assert_refused(one, f"host remove {two.address}", "--drain moves them first")
+            meros(one, "app update db --constraint-rm node.labels.rack==r1")
+            meros(one, "app remove keeper")
+            meros(one, f"host remove {two.address} --drain")
+            two.switch_off()
+            self.assert_database_returns(one)
+            self.assert_refused(one, f"host remove {one.address} --yes", "the last server")
+
+    @long_test
+    def test_a_slow_restart_of_an_agent_and_a_partition_of_the_masters_replace_nothing(self):
+        with self.logs_on_failure():
+            one, two, three = self.one, self.two, self.three
+            token, _ = self.init(one)
+            for host in (two, three):
+                host.enable(SETUP, f"{MEROS} join {token} {OPTIONS}")
+                wait_until_ready(host)
+            self.start_web()
+            before = tasks(one, "web")
+            # The next agent can't start while another process has its lock.
+            two.start("holder", "flock /var/lib/meros/agent/lock sleep 35")
+            time.sleep(1)
+            kill(two, "agent")
+            time.sleep(30)
+            self.assertRegex(meros(one, "hosts"), f"{two.address} +silent")
+            eventually(one, f"[ $({MEROS} hosts | grep -c ' up ') = 3 ]")
+            one.cut_off()
+            time.sleep(35)
+            one.reconnect()
+            eventually(one, f"[ $({MEROS} hosts | grep -c ' up ') = 3 ]")
+            self.assertNotIn("is presumed dead", one.log(SETUP))
+            self.assertEqual(tasks(one, "web"), before)
+
+    @long_test
+    def test_a_dead_master_makes_room_for_a_successor_and_five_servers_shrink_to_one(self):
+        with self.logs_on_failure():
+            options = "--foreground --no-agent --no-gateway --master-flag dead-master-timeout=20secs"
+            one, two, three = self.three_servers(options)
+            three.switch_off()
+            new = [self.lan.add(f"host-{number}", number) for number in (4, 5, 6)]
+            for count, host in enumerate(new, 3):
+                host.enable(SETUP, f"{MEROS} join {self.token} {options}")
+                wait_until_ready(host)
+                wait_for(f"{count} masters", lambda count=count: len(masters(one)) == count)
+            self.assertTrue(all(it["active"] for it in masters(one)))
+            for host in (three, two, *new):
+                meros(one, f"host remove {host.address}")
+                host.switch_off()
+                meros(one, f"auth set-group after-{host} cluster-viewer")
+            self.assertEqual(meros(one, "hosts -q").split(), [one.address])
+
+
+class Changes(WithDatabase):
     def test_servers_are_resized_reimaged_and_removed_down_to_one(self):
         with self.logs_on_failure():
             self.one.enable(SETUP, f"{MEROS} init {OPTIONS}")
@@ -44,15 +153,9 @@ class Changes(Hosts):
             self.reimage()
             self.shrink()
 
-    def let_lead(self, host):
-        leads = f"{MEROS} masters | grep -E '{host.address}:5050 +leader'"
-        eventually(self.one, f"{leads} || {{ {MEROS} master transfer {host.address}; false; }}")
-
     def reboot_the_leader_with_less(self, memory):
         one, two = self.one, self.two
-        meros(one, f"agent label {two.address} rack=r1")
-        meros(one, "app run --name db --monitor 0s --constraint node.labels.rack==r1 -v data:/data redis")
-        eventually(one, f"{MEROS} exec db -- sh -c 'redis-cli set order bicycle && redis-cli save && sync /data'")
+        self.start_database(one, two)
         before = tasks(one, "db")
         self.let_lead(two)
         two.switch_off()
@@ -60,7 +163,7 @@ class Changes(Hosts):
         two.switch_on()
         wait_until_ready(two, times=2)
         wait_for("a new task", lambda: tasks(one, "db").keys() - before)
-        eventually(one, f"{MEROS} exec db -- redis-cli get order | grep bicycle")
+        self.assert_database_returns(one)
         self.assertEqual(len(re.findall(f"(?m)^.*{two.address}", meros(one, "agents"))), 1)
 
     def reimage(self):
