@@ -335,6 +335,8 @@ mod tests {
     use meros_link::usage::{BurstSample, VolumeSample};
     use meros_objects::kinds::volume::{Discarded, DiskCopy, Found, Home};
 
+    use serde_json::json;
+
     use super::*;
 
     /// blog has tasks on the agents a and b, and a volume on c. The agent d has nothing of it.

@@ -100,7 +100,7 @@ fn a_new_leader_stops_waiting_for_an_agent_whose_address_a_new_one_has() {
         let mut info: v1::AgentInfo = wire::decode(Encoding::Protobuf, &spec.raw).unwrap();
         (info.hostname, info.port) = (Some(spec.ip_text()), Some(spec.port.into()));
         let raw = wire::encode(Encoding::Protobuf, &info);
-        AgentSpec { hostname: info.hostname().into(), raw, ..spec }
+        AgentSpec { hostname: info.hostname().into(), raw: raw.into(), ..spec }
     };
     let mut cluster = Cluster::new();
     let (former, _) = cluster.register(None, named_by_address(), Vec::new(), Vec::new());
