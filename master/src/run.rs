@@ -282,10 +282,8 @@ async fn run_role(
     let copies = meros_master_usage::follow_leader(work_dir.path(), &node);
     let in_registry = raft::look_for_peers(node.clone(), config.peers.clone());
     let in_store = raft::look_for_peers(store.node(), config.peers.clone());
-    let searching =
-        (!config.peers.is_empty()).then(|| futures_util::future::join(in_registry, in_store));
     let serving_endpoints = AbortOnDropHandle::new(spawn(async {
-        tokio::join!(hub, relay, copies, OptionFuture::from(searching));
+        tokio::join!(hub, relay, copies, in_registry, in_store);
     }));
     let admission = Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints);
     let mut role = Role {

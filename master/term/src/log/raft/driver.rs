@@ -60,6 +60,8 @@ pub struct Membership {
     /// Addresses as `host:port`, voters first. When the leader is lost, the first of the others is
     /// its designated successor.
     pub addresses: Vec<String>,
+    /// The addresses in the log, which members may have left.
+    pub recorded_addresses: Vec<String>,
     /// The registry version up to which all members support operations.
     pub registry_version: u32,
     /// All members, and whether they vote.
@@ -382,7 +384,10 @@ impl<M: StateMachine> Driver<M> {
         };
         let releases = members.iter().filter_map(release).collect();
         let addresses = members.into_iter().map(|it| it.member.address).collect();
-        let membership = Membership { addresses, registry_version, votes, releases };
+        let recorded_addresses =
+            self.group.members().into_iter().map(|it| it.member.address).collect();
+        let membership =
+            Membership { addresses, recorded_addresses, registry_version, votes, releases };
         self.senders.membership.send_if_modified(|published| {
             let has_changed = *published != membership;
             *published = membership;
