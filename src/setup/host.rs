@@ -215,7 +215,9 @@ fn write_settings(path: &Path, settings: &Settings) -> Result<(), Failure> {
 pub(super) fn forget() -> Result<(), Failure> {
     let remove = || unless_missing(fs::remove_dir_all(UNFINISHED));
     let all = remove().and_then(|()| unless_missing(fs::rename(FOLDER, UNFINISHED)));
-    all.and_then(|()| remove()).map_err(at(FOLDER))
+    all.and_then(|()| remove())
+        .and_then(|()| unless_missing(whole_file::sync_folder(Path::new(FOLDER))))
+        .map_err(at(FOLDER))
 }
 
 /// Whether a role has run in this directory.

@@ -18,6 +18,8 @@ use super::role::Role;
 use super::services::{Services, require, retry};
 use super::{address, contexts, supervisor, systemd};
 
+/// In the agent's work directory.
+const TUNNEL_KEY: &str = "network/wireguard.key";
 /// For an answer of the masters, which may be electing a leader.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
 /// The limit of every task's grace period.
@@ -51,7 +53,12 @@ pub(crate) async fn leave(flags: Leave) -> Result<(), Failure> {
         if !is_copy {
             withdraw(&roles, &flags, services.as_ref()).await?;
         } else if !flags.force {
-            check_volumes(&inventory().await?)?;
+            let agent = inventory().await?;
+            require(
+                agent.volumes + agent.named_volumes.len() == 0,
+                "this copy of a host has copies of its volumes",
+            )
+            .map_err(|it| it.hint("--force deletes them here, and leaves the original alone"))?;
         }
         Mark::Left.set()?;
     }
@@ -262,6 +269,8 @@ async fn stop(roles: &[Role], services: Option<&Services>) -> Result<(), Failure
     let has_agent = roles.contains(&Role::Agent)
         && host::has_state(&host::settings(Role::Agent)?.work_dir(Role::Agent));
     if has_agent && inventory().await.is_ok_and(|it| it.tasks > 0 || it.has_networks) {
+        // If another host has the same key, a handshake from here would draw its tunnel away.
+        host::remove_file(&host::settings(Role::Agent)?.work_dir(Role::Agent).join(TUNNEL_KEY))?;
         let program = std::env::current_exe().map_err(at("/proc/self/exe"))?;
         let mut command = supervisor::role_command(&program, Role::Agent)?;
         let status = command.arg("--recover=cleanup").status().await.map_err(at(&program))?;
