@@ -40,6 +40,12 @@ pub(super) fn known() -> Option<IpAddr> {
 
 /// Says what is wrong if the host has lost its address. One that it never had, as behind NAT, isn't lost.
 pub(crate) fn loss() -> Option<String> {
+    if Mark::Copy.is_set() {
+        return Some(format!(
+            "this host is a copy of {}, and starts no role: `meros leave` empties it",
+            known()?
+        ));
+    }
     let (known, interface) = (known().filter(|it| !is_own(*it))?, interface()?);
     let command = if host::roles().contains(&Role::Master) { "init" } else { "join TOKEN" };
     Some(format!(

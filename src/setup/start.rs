@@ -80,6 +80,9 @@ pub(crate) async fn follow_address(flags: FollowAddress) -> Result<(), Failure> 
 
 fn begin_move(change: Move) -> Result<(), Failure> {
     outln!("This host moves from {} to {}.", change.from, change.to);
+    if host::roles().contains(&Role::Master) {
+        outln!("Agents that reach no other server need `sudo meros join TOKEN`, with a new token.");
+    }
     contexts::remove(&contexts::name(change.from));
     Mark::Moved.set()
 }

@@ -182,9 +182,10 @@ fn roles(request: &Request<'_>, found: &BTreeMap<Role, Found>) -> Result<Vec<Rol
         None => master.ran_as.is_some(),
     };
     match request.invitation.map(|it| it.token.party) {
-        None if !has.is_empty() && !has.contains(&Role::Master) => {
-            refuse("belongs to a cluster already, and isn't one of its masters")
-        }
+        None if !has.is_empty() && !has.contains(&Role::Master) => Err(Failure::new(
+            "this host belongs to a cluster already, and isn't one of its masters",
+        )
+        .hint("`meros join TOKEN` changes its settings; `meros leave` deletes all that it has")),
         Some(Party::Agent) if serves => refuse("is a server, and the token is for agents"),
         Some(Party::Agent) if request.options.no_agent => {
             Err(Failure::new("--no-agent needs the token for servers"))
