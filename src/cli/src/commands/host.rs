@@ -3,6 +3,7 @@
 use clap::builder::BoolishValueParser;
 use meros_api::hosts::{Host, Hosts};
 use meros_api::masters::{Master, Masters};
+use meros_cli_objects::volume;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::{Agent, Agents, naming};
@@ -142,6 +143,13 @@ async fn remove(Removal { host, drain, confirmation, cluster }: Removal) -> Resu
     }
     let agents = agents_of(&master, &host).await?;
     for agent in &agents {
+        let volumes = volume::on_agent(&master, &agent.id).await.join(", ");
+        if !volumes.is_empty() {
+            let hint = "--drain moves them first, if the host runs; --yes confirms";
+            confirmation
+                .require(&format!("this gives up the volumes {volumes}"))
+                .map_err(|it| it.hint(hint))?;
+        }
         agent::confirm_removal(&master, agent, "--drain", confirmation).await?;
     }
 
@@ -184,7 +192,7 @@ fn check_others(own: &Master, others: &[&Master], all: &Masters) -> Result<(), F
 }
 
 async fn agents_of(master: &Api, host: &Host) -> Result<Vec<Agent>, Failure> {
-    let mut all = Agents::of(master).await?.into_all();
+    let mut all = Agents::all(master).await?;
     all.retain(|agent| host.agents.contains(&agent.id));
     Ok(all)
 }
