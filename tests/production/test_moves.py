@@ -74,12 +74,15 @@ class Addresses(WithDatabase):
             before = tasks(one, "db")
             copy.switch_on()
             wait_for("the refusal", lambda: f"is a copy of {two.address}, which is running" in copy.log(SETUP))
-            self.assert_refused(copy, "leave", "deletes the data of the volumes")
+            self.assert_refused(copy, "leave", "has copies of its volumes")
+            self.assertIn("is a copy of", copy.run(f"{MEROS} doctor || :"))
             meros(copy, "leave --force")
+            # A handshake with the original's key would have drawn the tunnel to the copy.
+            meros(one, "job run --image redis --network default -- timeout 10 redis-cli -h db ping")
             self.assertEqual((wait_until_up(one, one, two), tasks(one, "db")), (agents, before))
 
     @long_test
-    def test_three_servers_move_one_by_one_and_then_at_once(self):
+    def test_three_servers_move_one_by_one_swap_their_addresses_and_move_at_once(self):
         with self.logs_on_failure():
             servers = self.three_servers()
             self.start_database(self.one, self.two)
@@ -89,6 +92,16 @@ class Addresses(WithDatabase):
                 wait_until_ready(host, times=2)
             # Only the log can tell them of each other now.
             reboot(*servers)
+            self.assertEqual(wait_until_up(self.one, *servers), agents)
+
+            self.let_lead(self.two)
+            for host in (self.one, self.two):
+                host.switch_off()
+            numbers = (self.one.number, self.two.number)
+            self.one.renumber(numbers[1])
+            self.two.renumber(numbers[0])
+            reboot(self.two, self.one)
+            wait_for("all masters", lambda: len({it["address"] for it in masters(self.one) if it["active"]}) == 3)
             self.assertEqual(wait_until_up(self.one, *servers), agents)
 
             reboot(*servers, moved_by=10)
