@@ -92,6 +92,7 @@ class Host:
             {"; ".join(f"mount --bind {group} {group.parent}" for group in self._cgroups)}
             mount --bind {self.folder}/boot_id /proc/sys/kernel/random/boot_id
             mount -t tmpfs -o mode=755 run /run
+            mount -t tmpfs shm /dev/shm
             mount -t tmpfs -o mode=755 lib /var/lib
             mkdir /var/lib/meros
             mount --bind {self.disk} /var/lib/meros
