@@ -71,17 +71,7 @@ fn replace(marathon: &mut Marathon, now: Now, instance: &Instance, out: &mut Out
 }
 
 fn unreachable(task: TaskId, instance: &Instance) -> TaskUpdate {
-    TaskUpdate {
-        task,
-        state: TaskState::TaskUnreachable,
-        reason: None,
-        message: "Its host doesn't answer".to_owned(),
-        agent: instance.agent().map(|agent| agent.id.clone()),
-        uuid: None,
-        healthy: None,
-        check: None,
-        unreachable_since: None,
-        addresses: Vec::new(),
-        has_image_volumes: false,
-    }
+    let message = "Its host doesn't answer".to_owned();
+    let agent = instance.agent().map(|agent| agent.id.clone());
+    TaskUpdate { agent, ..TaskUpdate::new(task, TaskState::TaskUnreachable, message) }
 }

@@ -17,19 +17,7 @@ pub(crate) fn update_of(id: &TaskId, task: &Task) -> TaskUpdate {
 
 /// A status that says nothing but this.
 pub(crate) fn update(id: &TaskId, state: TaskState, agent: Option<AgentId>) -> TaskUpdate {
-    TaskUpdate {
-        task: id.clone(),
-        state,
-        reason: None,
-        message: String::new(),
-        agent,
-        uuid: None,
-        healthy: None,
-        check: None,
-        unreachable_since: None,
-        addresses: Vec::new(),
-        has_image_volumes: false,
-    }
+    TaskUpdate { agent, ..TaskUpdate::new(id.clone(), state, String::new()) }
 }
 
 /// What becomes of a launch on an offer that is no more.
