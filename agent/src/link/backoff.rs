@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use rand::RngExt;
-use rand::rngs::StdRng;
+use meros_runtime::follow::Pauses;
+use rand::{Rng, RngExt};
 
 /// Between two quick turns, over all masters.
 const QUICK: Duration = Duration::from_millis(100);
@@ -20,28 +20,27 @@ const CEILING_MAX: Duration = Duration::from_secs(60);
 pub struct Backoff {
     /// Since the agent was last registered.
     failures: usize,
-    rng: StdRng,
+    /// How many are tried in turn.
+    masters: usize,
 }
 
 impl Backoff {
     /// The waits of an agent that was never registered.
-    pub fn new(rng: StdRng) -> Self {
-        Self { failures: 0, rng }
-    }
+    pub const FIRST: Self = Self { failures: 0, masters: 1 };
 
-    /// A new outage begins.
-    pub fn start_over(&mut self) {
-        self.failures = 0;
+    /// So many masters are known now.
+    pub fn set_masters(&mut self, count: usize) {
+        self.masters = count.max(1);
     }
 
     /// The masters are there: nothing is gained by asking quickly.
-    pub fn go_slowly(&mut self, masters: usize) {
-        self.failures = self.failures.max((QUICK_TURNS + 1) * masters.max(1) - 1);
+    pub fn go_slowly(&mut self) {
+        self.failures = self.failures.max((QUICK_TURNS + 1) * self.masters - 1);
     }
 
-    /// How long to wait after another attempt that failed, if there are so many masters.
-    pub fn next_wait(&mut self, masters: usize) -> Duration {
-        let masters = masters.max(1);
+    /// How long to wait after another attempt that failed.
+    pub fn next_wait(&mut self, rng: &mut impl Rng) -> Duration {
+        let masters = self.masters;
         self.failures += 1;
         let turn = self.failures / masters;
         match turn {
@@ -51,9 +50,19 @@ impl Backoff {
             _ if !self.failures.is_multiple_of(masters) => Duration::ZERO,
             slow => {
                 let doubled = 1 << (slow - QUICK_TURNS - 1).min(16);
-                self.rng.random_range(Duration::ZERO..=(CEILING_MIN * doubled).min(CEILING_MAX))
+                rng.random_range(Duration::ZERO..=(CEILING_MIN * doubled).min(CEILING_MAX))
             }
         }
+    }
+}
+
+impl Pauses for Backoff {
+    fn draw(&mut self) -> Duration {
+        self.next_wait(&mut rand::rng())
+    }
+
+    fn start_over(&mut self) {
+        self.failures = 0;
     }
 }
 
@@ -61,13 +70,15 @@ impl Backoff {
 mod tests {
     use super::*;
     use rand::SeedableRng;
+    use rand::rngs::StdRng;
 
     #[test]
     fn a_lost_master_is_looked_for_quickly_and_then_ever_more_seldom() {
         for masters in [1, 3] {
-            let mut backoff = Backoff::new(StdRng::seed_from_u64(7));
+            let (mut backoff, mut rng) = (Backoff::FIRST, StdRng::seed_from_u64(7));
+            backoff.set_masters(masters);
             let waits: Vec<Duration> =
-                (0..masters * 60).map(|_| backoff.next_wait(masters)).collect();
+                (0..masters * 60).map(|_| backoff.next_wait(&mut rng)).collect();
             assert_eq!(
                 waits.iter().take(masters - 1).max().copied().unwrap_or_default(),
                 Duration::ZERO
@@ -78,10 +89,10 @@ mod tests {
             assert!(slow.iter().all(|wait| *wait <= CEILING_MAX), "{slow:?}");
             assert!(slow.iter().any(|wait| *wait > Duration::from_secs(20)), "{slow:?}");
             backoff.start_over();
-            assert!(backoff.next_wait(masters) <= QUICK);
-            backoff.go_slowly(masters);
+            assert!(backoff.next_wait(&mut rng) <= QUICK);
+            backoff.go_slowly();
             let waits: Vec<Duration> =
-                (0..masters * 10).map(|_| backoff.next_wait(masters)).collect();
+                (0..masters * 10).map(|_| backoff.next_wait(&mut rng)).collect();
             let is_slow = |wait: &Duration| *wait > QUICK;
             assert!(waits.iter().filter(|wait| is_slow(wait)).count() >= 8, "{waits:?}");
         }

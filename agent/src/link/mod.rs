@@ -4,13 +4,14 @@
 //! core until the stream breaks; then it begins again. What to say is the core's; here is only how,
 //! to whom, and when to try again.
 //!
-//! Start at [`Link`]. One stream is a [`session`], the words are in [`translate`], the waits in
-//! [`backoff`], where it comes from in [`dial`], where to go in [`masters`]. [`succession`] ends a
+//! Start at [`Link`]. One stream is a [`session`], and the [`search`] opens the next. The words are in
+//! [`translate`], the waits in [`backoff`], where it comes from in [`dial`], where to go in [`masters`]. [`succession`] ends a
 //! stream to a leader that was replaced.
 
 mod backoff;
 mod dial;
 mod masters;
+mod search;
 mod session;
 mod succession;
 pub mod translate;
@@ -18,7 +19,6 @@ pub mod translate;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::future::OptionFuture;
 use meros_agent_base::host::Host;
 use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::registration::Registration;
@@ -26,14 +26,14 @@ use meros_agent_core::Input;
 use meros_agent_core::effect::ToMaster;
 use meros_proto::link;
 use meros_proto::versions::FETCH_AHEAD;
-use meros_runtime::tls::enrol::REVOKED;
-use rand::rngs::StdRng;
+use meros_runtime::follow::keep_open;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::fetch_ahead::FetchAhead;
 use crate::prepare::secrets::SecretClient;
+use search::Search;
 use session::{Ended, NotOpened, Session};
 
 pub use backoff::Backoff;
@@ -81,7 +81,6 @@ pub(crate) struct Link {
     host: Arc<Host>,
     orders: mpsc::Receiver<Order>,
     overflow: Arc<Notify>,
-    backoff: Backoff,
     dialling: Dialling,
     sessions: u64,
     fetch_ahead: Option<Arc<FetchAhead>>,
@@ -93,18 +92,16 @@ pub(crate) struct Link {
 
 impl Link {
     /// A link that isn't running yet, and the way to it.
-    pub(crate) fn new(masters: Masters, host: Arc<Host>, rng: StdRng) -> (Self, LinkHandle) {
+    pub(crate) fn new(masters: Masters, host: Arc<Host>) -> (Self, LinkHandle) {
         let (sender, orders) = mpsc::channel(QUEUE);
         let overflow = Arc::new(Notify::new());
         let handle = LinkHandle { orders: sender, overflow: Arc::clone(&overflow) };
-        let backoff = Backoff::new(rng);
         let dialling = Dialling::default();
         let link = Self {
             masters,
             host,
             orders,
             overflow,
-            backoff,
             dialling,
             sessions: 0,
             fetch_ahead: None,
@@ -149,56 +146,11 @@ impl Link {
     /// Runs until `done` is cancelled; what is queued by then is still sent. What comes goes to
     /// `inbox`.
     pub(crate) async fn run(mut self, inbox: impl Into<Mailbox>, done: CancellationToken) {
-        let inbox = inbox.into();
-        let (mut said, mut identities) = (false, self.dialling.identities.clone());
-        loop {
-            let master = self.masters.choose();
-            identities.iter_mut().for_each(watch::Receiver::mark_unchanged);
-            match self.talk_to(&master, &inbox, &done).await {
-                Ended::Asked => return,
-                Ended::Referred => continue,
-                Ended::Lost { registered: true, why } => {
-                    warn!(master, why, "lost the master; connecting again");
-                    self.masters.lose(master);
-                    self.backoff.start_over();
-                    said = false;
-                }
-                Ended::Refused(mut why) => {
-                    if let Some(membership) =
-                        self.dialling.membership.as_ref().filter(|_| why == REVOKED)
-                    {
-                        match done.run_until_cancelled(membership.rejoin()).await {
-                            Some(Ok(())) => continue,
-                            Some(Err(error)) => why = format!("{why} ({error})"),
-                            None => return,
-                        }
-                    }
-                    if !said {
-                        warn!(
-                            master,
-                            why, "the master refuses this agent; trying until it doesn't"
-                        );
-                        said = true;
-                    }
-                    self.backoff.go_slowly(self.masters.len());
-                }
-                Ended::Lost { registered: false, why } if !said => {
-                    // Once an outage: the wait may be long.
-                    warn!(master, why, "can't register with the master; trying until it is there");
-                    said = true;
-                }
-                Ended::Lost { .. } => {}
-            }
-            let wait = self.backoff.next_wait(self.masters.len());
-            tokio::select! {
-                () = tokio::time::sleep(wait) => {}
-                // The masters may have refused the last certificate.
-                Some(Ok(())) = OptionFuture::from(identities.as_mut().map(|it| it.changed())) => {
-                    self.backoff.start_over();
-                }
-                () = done.cancelled() => return,
-            }
-        }
+        let ended = CancellationToken::new();
+        let identities = self.dialling.identities.clone();
+        let mut search =
+            Search { link: &mut self, done, ended: ended.clone(), identities, has_warned: false };
+        ended.run_until_cancelled(keep_open(&inbox.into(), &mut search)).await;
     }
 
     async fn open(&self, master: &str) -> Result<Session, NotOpened> {
@@ -209,8 +161,9 @@ impl Link {
 
     async fn talk_to(&mut self, master: &str, inbox: &Mailbox, done: &CancellationToken) -> Ended {
         let opened = tokio::select! {
-            opened = self.open(master) => opened,
+            biased;
             () = done.cancelled() => return Ended::Asked,
+            opened = self.open(master) => opened,
         };
         let mut session = match opened {
             Ok(session) => session,

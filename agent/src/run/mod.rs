@@ -14,7 +14,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use meros_access::{Audience, Guard, Member};
 use meros_agent_base::registration::Leader;
-use meros_agent_base::{random, work_dir};
+use meros_agent_base::work_dir;
 use meros_agent_containers::containerizer::{Containerizer, Privileges};
 use meros_agent_core::Input;
 use meros_agent_services::AgentContext;
@@ -25,8 +25,6 @@ use meros_runtime::runner::Runner;
 use meros_runtime::server::Bound;
 use meros_runtime::spawn::spawn;
 use meros_runtime::tls::accept::Security;
-use rand::SeedableRng;
-use rand::rngs::StdRng;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
@@ -137,7 +135,7 @@ async fn run_role(
     let (tell, told) = mpsc::unbounded_channel();
     let authority = masters.authority();
     let (link, link_handle) =
-        Link::new(masters, Arc::clone(&host), StdRng::from_seed(random::seed()));
+        Link::new(masters, Arc::clone(&host));
     let dialling = Dialling {
         identities: Some(membership.identities()),
         membership: Some(membership.clone()),

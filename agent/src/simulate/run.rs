@@ -100,7 +100,7 @@ pub(crate) async fn run(
     let agents = recover(&config, records, &hosts, &mut rng);
     let mut containers = Containers::new(fresh(&mut rng));
     let found = adopt(&agents, &simulation.terms, &mut containers);
-    let (links, handles) = links(&config, &hosts, &membership.identities(), &mut rng);
+    let (links, handles) = links(&config, &hosts, &membership.identities());
     // The simulated containers bound the queue: each causes a few orders.
     let (to_containers, orders) = mpsc::unbounded_channel();
     let (all_ended, mut has_ended) = oneshot::channel();
@@ -240,14 +240,13 @@ fn links(
     config: &Config,
     hosts: &[Arc<Host>],
     identities: &Identities,
-    rng: &mut StdRng,
 ) -> (Vec<Link>, Vec<LinkHandle>) {
     let turns = Arc::new(Semaphore::new(DIALLING));
     let source = Some(config.ip).filter(|ip| !ip.is_unspecified());
     let one = |host: &Arc<Host>| {
         let masters = Masters::new(config.masters.clone());
         let known = masters.follow();
-        let (link, handle) = Link::new(masters, Arc::clone(host), StdRng::from_seed(fresh(rng)));
+        let (link, handle) = Link::new(masters, Arc::clone(host));
         let (identities, turns) = (Some(identities.clone()), Some(Arc::clone(&turns)));
         let sessions = Some(Sessions::default());
         let dialling = Dialling { membership: None, identities, source, sessions, turns };

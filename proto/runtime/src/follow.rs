@@ -1,10 +1,11 @@
 //! Keeps a stream to a master open.
 //!
 //! [`follow`] is for those who are told which master leads, and [`keep_open`] for streams that choose one themselves.
-//! Finding the leader is not done here, but by an agent's link and by the SDK's driver.
+//! A scheduler's subscription is kept by the SDK's driver instead, which is a pure state machine and has no loop.
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -14,12 +15,11 @@ use crate::backoff::Backoff;
 
 /// A stream to the master or masters that `To` describes.
 #[expect(async_fn_in_trait, reason = "each caller of `follow` knows its stream's type")]
-pub trait MasterStream<To, Failure = Status> {
-    /// Between attempts. Each is shortened by up to half, so that the hosts of a cluster don't come together.
-    const PAUSES: Backoff;
+pub trait MasterStream<To, Failure = Status, P = Backoff> {
+    const PAUSES: P;
 
     /// Opens the stream and serves it. It resets the `pauses` once the stream has proved to work.
-    async fn carry(&mut self, to: &To, pauses: &mut Backoff) -> Result<Infallible, Failure>;
+    async fn carry(&mut self, to: &To, pauses: &mut P) -> Result<Infallible, Failure>;
 
     /// `failure` is `None` if the master is no longer followed.
     async fn close(&mut self, failure: Option<Failure>);
@@ -27,6 +27,26 @@ pub trait MasterStream<To, Failure = Status> {
     /// Ends a pause early by returning.
     async fn hurry(&mut self) {
         pending::<()>().await;
+    }
+}
+
+/// The pauses between attempts to open a stream.
+pub trait Pauses {
+    /// The next one. It has jitter, so that the hosts of a cluster don't come together.
+    fn draw(&mut self) -> Duration;
+
+    fn start_over(&mut self);
+}
+
+impl Pauses for Backoff {
+    /// Shortens each pause by up to half.
+    fn draw(&mut self) -> Duration {
+        let pause = self.next_pause();
+        rand::random_range(pause / 2..=pause)
+    }
+
+    fn start_over(&mut self) {
+        self.reset();
     }
 }
 
@@ -56,7 +76,7 @@ pub async fn follow<News, To, Failure>(
 }
 
 /// Opens the stream again whenever it has ended.
-pub async fn keep_open<To, Failure, S: MasterStream<To, Failure>>(
+pub async fn keep_open<To, Failure, P: Pauses, S: MasterStream<To, Failure, P>>(
     to: &To,
     stream: &mut S,
 ) -> Infallible {
@@ -64,10 +84,9 @@ pub async fn keep_open<To, Failure, S: MasterStream<To, Failure>>(
     loop {
         let Err(failure) = stream.carry(to, &mut pauses).await;
         stream.close(Some(failure)).await;
-        let pause = pauses.next_pause();
         tokio::select! {
-            () = sleep(rand::random_range(pause / 2..=pause)) => {}
-            () = stream.hurry() => pauses.reset(),
+            () = sleep(pauses.draw()) => {}
+            () = stream.hurry() => pauses.start_over(),
         }
     }
 }
@@ -75,7 +94,6 @@ pub async fn keep_open<To, Failure, S: MasterStream<To, Failure>>(
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::time::Duration;
 
     use tokio::sync::{Notify, mpsc};
     use tokio::time::Instant;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use meros_agent::{Backoff, Masters};
+use meros_runtime::follow::Pauses;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -15,6 +16,7 @@ use crate::network::Node;
 pub(crate) struct LeaderSearch {
     pub(crate) masters: Masters,
     backoff: Backoff,
+    rng: StdRng,
     asked: String,
     /// The last connection was accepted.
     pub(crate) registered: bool,
@@ -31,9 +33,9 @@ impl LeaderSearch {
             false => all.map(|number| address(Node(number))).collect(),
         };
         let masters = Masters::new(given);
-        let backoff = Backoff::new(StdRng::seed_from_u64(kernel.chance.random()));
+        let (backoff, rng) = (Backoff::FIRST, StdRng::seed_from_u64(kernel.chance.random()));
         let asked = String::new();
-        Self { masters, backoff, asked, registered: false, refused: false }
+        Self { masters, backoff, rng, asked, registered: false, refused: false }
     }
 
     /// The next master to contact.
@@ -44,13 +46,13 @@ impl LeaderSearch {
 
     /// How long to wait after a lost or failed connection.
     pub(crate) fn wait(&mut self) -> Duration {
-        let masters = self.masters.all().count();
+        self.backoff.set_masters(self.masters.all().count());
         if std::mem::take(&mut self.refused) {
-            self.backoff.go_slowly(masters);
+            self.backoff.go_slowly();
         } else if std::mem::take(&mut self.registered) {
             self.masters.lose(self.asked.clone());
             self.backoff.start_over();
         }
-        self.backoff.next_wait(masters)
+        self.backoff.next_wait(&mut self.rng)
     }
 }
