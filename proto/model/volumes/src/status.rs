@@ -93,11 +93,6 @@ pub struct Claim {
 }
 
 impl Status {
-    /// Whether a task on the agent with this id can use the volume.
-    pub fn is_usable_on(&self, agent: &str) -> bool {
-        self.agent.as_ref().is_none_or(|it| it.id == agent)
-    }
-
     /// Whether its next use may bind it to an agent. Until then, its tasks should go to one agent.
     pub fn is_unbound(&self) -> bool {
         self.agent.is_none() && !self.shared
@@ -193,7 +188,6 @@ mod tests {
             assert!(created.is_none_or(|it| status.set_created("1", it)));
             let before = status.clone().claim(&second).is_ok();
             status.end_claims(|it| it.number == number);
-            assert_eq!(status.is_usable_on("b"), expected[1]);
             assert_eq!([before, status.claim(&second).is_ok()], expected, "{shared} {created:?}");
         }
     }
