@@ -11,11 +11,12 @@ use meros_agent::host_probes;
 use meros_api::masters::Masters;
 use meros_cli::{Failure, errln, join_token, outln};
 use meros_master::backup::RecoveryKey;
-use meros_runtime::tls::connect::MasterConnector;
+use meros_runtime::tls::connect::{MasterConnector, is_untimely};
 use meros_runtime::tls::enrol;
 use meros_runtime::tls::identity::Identity;
 use meros_runtime::tls::token::{Digest, Invitation};
 use meros_sdk::http::{StatusCode, trust_authorities};
+use tokio::net::TcpStream;
 
 use super::address::{self, Move};
 use super::admin::Admin;
@@ -492,15 +493,10 @@ fn restore((file, key_file): Backup<'_>, work_dir: &Path) -> Result<(), Failure>
 async fn wrong_clock(invitation: &Invitation) -> Option<Failure> {
     let (master, within) = (invitation.masters().next()?, Duration::from_secs(5));
     let connector = MasterConnector::Joining(invitation.token.authority);
-    let why = connector.connect(master, within).await.err()?;
-    ["not valid yet", "NotValidYet", "expired", "Expired"].iter().any(|it| why.contains(it)).then(
-        || {
-            Failure::new(format!(
-                "by this host's clock, the certificate of {master} isn't valid: {why}"
-            ))
-            .hint("compare `date` on both hosts, and run an NTP client on each")
-        },
-    )
+    let handshake = async { connector.handshake(TcpStream::connect(master).await?).await };
+    let why = tokio::time::timeout(within, handshake).await.ok()?.err().filter(is_untimely)?;
+    let what = format!("by this host's clock, the certificate of {master} isn't valid: {why}");
+    Some(Failure::new(what).hint("compare `date` on both hosts, and run an NTP client on each"))
 }
 
 /// Asks a leader that has Mesos's credential files to hand over, with the operator's password.

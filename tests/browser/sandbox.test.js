@@ -204,7 +204,7 @@ for (const [runtime, flag, source] of [["mesos", "--docker-registry", images], [
     await press(page, "End");
     await until(() => !isRunning(sleeper));
     await press(page, "Start");
-    await sees(page, "This container has no shell");
+    await sees(page, "this container has no shell");
     await start(page, "top");
     await shows(page, /PID.*COMMAND/);
     await page.keyboard.press("q");

@@ -17,6 +17,8 @@ const UNREACHABLE_RETRIES: u32 = 4;
 pub(super) struct Failure {
     pub(super) error: io::Error,
     pub(super) retry: Retry,
+    /// The server has answered TLS with something else.
+    pub(super) is_plain_text: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,13 +39,13 @@ pub(super) struct Backoff {
 
 impl Failure {
     pub(super) fn new(retry: Retry, message: impl Into<String>) -> Self {
-        Self { error: io::Error::other(message.into()), retry }
+        Self { error: io::Error::other(message.into()), retry, is_plain_text: false }
     }
 }
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
-        Self { error, retry: Retry::Never }
+        Self { error, retry: Retry::Never, is_plain_text: false }
     }
 }
 
@@ -69,7 +71,7 @@ impl Backoff {
     /// When to try again. The error is that of the last attempt.
     pub(super) fn next(
         &mut self,
-        Failure { error, retry }: Failure,
+        Failure { error, retry, .. }: Failure,
     ) -> io::Result<(Instant, String)> {
         let now = Instant::now();
         let left = self.patience.saturating_sub(now - *self.first.get_or_insert(now));

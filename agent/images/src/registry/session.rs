@@ -116,9 +116,7 @@ impl Session {
         match ping(plain).await {
             // That is how servers answer plain text on a port for TLS.
             Ok(answer) if answer.status() != StatusCode::BAD_REQUEST => Ok((client, plain.clone())),
-            Err(second) if with_tls.error.to_string().ends_with(transport::PLAIN_TEXT) => {
-                Err(second)
-            }
+            Err(second) if with_tls.is_plain_text => Err(second),
             _ => Err(with_tls),
         }
     }

@@ -22,8 +22,6 @@ use crate::small_file;
 
 /// Short, so that a mirror that drops packets is left soon.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
-/// Ends the failure of TLS with a server that speaks something else.
-pub(super) const PLAIN_TEXT: &str = " (plain HTTP needs the agent's --insecure-registries)";
 
 /// Returns a client that follows no redirects, and what is wrong with the files of `host`. Blocks.
 ///
@@ -116,13 +114,17 @@ pub(super) fn failure(error: reqwest::Error, url: &Url, proxies: &Proxies) -> Fa
             Retry::Never,
             " (the agent trusts more with --registry-certs-dir or --insecure-registries)",
         ),
-        Some(rustls::Error::InvalidMessage(_)) => (Retry::Never, PLAIN_TEXT),
+        Some(rustls::Error::InvalidMessage(_)) => {
+            (Retry::Never, " (plain HTTP needs the agent's --insecure-registries)")
+        }
         Some(_) => (Retry::Never, ""),
         None => (Retry::SOON, ""),
     };
     let proxy = proxies.for_url(url).map(|it| format!(" through the proxy {}", it.1));
     let (host, proxy) = (host_and_port(url), proxy.unwrap_or_default());
-    Failure::new(retry, format!("read from {host}{proxy}: {cause}{remedy}"))
+    let is_plain_text = matches!(cause.downcast_ref(), Some(rustls::Error::InvalidMessage(_)));
+    let message = format!("read from {host}{proxy}: {cause}{remedy}");
+    Failure { is_plain_text, ..Failure::new(retry, message) }
 }
 
 /// Without a user and password.

@@ -232,6 +232,18 @@ pub fn root_cause(error: &dyn Error) -> String {
     root.to_string()
 }
 
+/// Whether a [handshake](MasterConnector::handshake) has failed because the peer's certificate isn't valid at this
+/// host's time.
+pub fn is_untimely(error: &io::Error) -> bool {
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    matches!(
+        error.get_ref().and_then(|cause| cause.downcast_ref()),
+        Some(rustls::Error::InvalidCertificate(
+            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
+        ))
+    )
+}
+
 fn trusting(authority: Digest) -> io::Result<Arc<ClientConfig>> {
     let mut config = ClientConfig::builder_with_provider(crypto())
         .with_safe_default_protocol_versions()

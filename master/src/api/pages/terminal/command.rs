@@ -163,10 +163,13 @@ impl Source {
 }
 
 fn not_started(is_shell: bool, why: &str) -> String {
-    if is_shell && why.contains(SHELL[0]) && why.to_lowercase().contains("no such file") {
-        return "This container has no shell (/bin/sh). Enter a program of its image as the command.".into();
+    let why = why.trim();
+    match is_shell {
+        true => format!(
+            "The shell didn't start: {why:.1000}. If this container has no shell (/bin/sh), enter a program of its image as the command."
+        ),
+        false => format!("The command didn't start: {why:.1000}"),
     }
-    format!("The command didn't start: {:.1000}", why.trim())
 }
 
 fn call(name: &str, arguments: &Value) -> Vec<u8> {
