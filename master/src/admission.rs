@@ -16,6 +16,7 @@ use meros_master_term::callers::{Admitted, grpc_status};
 use meros_master_term::request::is_read;
 use meros_plugin_api::authn::Realm;
 use meros_proto::caller::Caller;
+use meros_proto::phrase::UNAUTHENTICATED;
 use meros_runtime::http::with_code;
 use meros_runtime::server::Connection;
 use meros_runtime::tls::Party;
@@ -184,7 +185,7 @@ fn refuse<T>(request: &Request<T>, refusal: &Refusal) -> Response<Body> {
     if is_grpc(request) {
         let status = match refusal {
             Refusal::Unauthenticated { challenge, .. } => {
-                Status::unauthenticated(format!("say who you are: {challenge}"))
+                Status::unauthenticated(format!("{UNAUTHENTICATED}: {challenge}"))
             }
             other => grpc_status(other),
         };

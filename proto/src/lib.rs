@@ -60,6 +60,7 @@ pub mod caller;
 pub mod cluster_version;
 pub mod error_code;
 pub mod machine;
+pub mod phrase;
 pub mod record;
 pub mod subscription;
 pub mod succession;

@@ -94,6 +94,46 @@ fn no_source_file_is_too_long() {
     }
 }
 
+/// Our own errors have types and codes, and texts that are part of a format are in `proto/src/phrase.rs`.
+#[test]
+fn no_code_looks_for_a_sentence() {
+    const SEARCHES: [&str; 6] =
+        ["contains(", "starts_with(", "ends_with(", "strip_prefix(", "split_once(", ".find("];
+    const EXEMPT: [&str; 12] = [
+        // They read what other programs and libraries print.
+        "agent/containers/src/containerizer/launcher_events.rs",
+        "agent/containers/src/task_commands/exec.rs",
+        "plugins/docker/",
+        "plugins/restic/",
+        "src/cli/shared/src/json_text.rs",
+        "src/cli/shared/src/registry_auth.rs",
+        "src/doctor/",
+        // They have hints for Marathon's own messages.
+        "marathon/src/api/hints.rs",
+        "src/cli/shared/src/failure.rs",
+        // They recognize releases that have no codes.
+        "src/cli/shared/src/client/api.rs",
+        "src/cli/shared/src/client/session.rs",
+        "tests",
+    ];
+    let has_words = |literal: &str| {
+        let is_word = |it: &&str| it.len() > 1 && it.chars().skip(1).all(char::is_lowercase);
+        literal.split(' ').filter(is_word).count() > 1
+    };
+    for file in rust_files("") {
+        let path = file.strip_prefix(env!("CARGO_MANIFEST_DIR")).expect("a file of the project");
+        let (path, source) = (path.to_string_lossy(), text(&file));
+        let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        for search in SEARCHES.iter().filter(|_| !EXEMPT.iter().any(|it| path.contains(it))) {
+            for rest in product.split(search).skip(1) {
+                let quoted = rest.trim_start_matches('b').strip_prefix('"');
+                let literal = quoted.and_then(|it| it.split('"').next()).unwrap_or_default();
+                assert!(!has_words(literal), "{path} looks for {literal:?}");
+            }
+        }
+    }
+}
+
 /// New features are components with private fields.
 #[test]
 fn marathon_gains_no_methods() {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
+use meros_proto::phrase::NOT_LAUNCHED;
 use meros_proto::resources::{Name, Resources};
 use meros_proto::time::Now;
 use meros_proto::v1::TaskState;
@@ -277,7 +278,7 @@ fn exit_text(task: &Task, exit: Exit) -> String {
 
 pub(crate) fn launch_failed(now: Now, message: &str) -> Status {
     Status::of_agent(TaskState::TaskFailed, Reason::ContainerLaunchFailed, now.wall)
-        .with_message(format!("Failed to launch container: {message}"))
+        .with_message(format!("{NOT_LAUNCHED}: {message}"))
 }
 
 pub(crate) fn killed_during_launch(now: Now) -> Status {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use meros_proto::phrase::{EXITED, SIGNALLED};
+
 /// How a container's first process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
@@ -24,10 +26,10 @@ impl fmt::Display for Exit {
     /// As in the message of a status: `Command exited with status 1`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Code(code) => write!(f, "Command exited with status {code}"),
+            Self::Code(code) => write!(f, "Command {EXITED}{code}"),
             Self::Signal(signal) => match meros_proto::signals::text(*signal) {
-                Some(text) => write!(f, "Command terminated with signal {text}"),
-                None => write!(f, "Command terminated with signal Unknown signal {signal}"),
+                Some(text) => write!(f, "Command {SIGNALLED}{text}"),
+                None => write!(f, "Command {SIGNALLED}Unknown signal {signal}"),
             },
             Self::Unknown => f.write_str("Command ended, and its exit status is not known"),
         }

@@ -5,8 +5,8 @@ use std::future::pending;
 
 use futures_util::future::OptionFuture;
 use meros_agent_base::mailbox::Mailbox;
+use meros_proto::phrase::CERTIFICATE_REVOKED;
 use meros_runtime::follow::{MasterStream, Pauses};
-use meros_runtime::tls::enrol::REVOKED;
 use meros_runtime::tls::identity::Identities;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -46,7 +46,7 @@ impl Search<'_> {
                 Ended::Lost { registered: true, why } => Failure::Lost { master, why },
                 Ended::Lost { registered: false, why } => Failure::NotRegistered { master, why },
                 Ended::Refused(why) => match &self.link.dialling.membership {
-                    Some(membership) if why == REVOKED => {
+                    Some(membership) if CERTIFICATE_REVOKED.begins(&why) => {
                         match self.done.run_until_cancelled(membership.rejoin()).await? {
                             Ok(()) => continue,
                             Err(error) => {
@@ -64,7 +64,11 @@ impl Search<'_> {
 impl MasterStream<Mailbox, Failure, Backoff> for Search<'_> {
     const PAUSES: Backoff = Backoff::FIRST;
 
-    async fn carry(&mut self, inbox: &Mailbox, pauses: &mut Backoff) -> Result<Infallible, Failure> {
+    async fn carry(
+        &mut self,
+        inbox: &Mailbox,
+        pauses: &mut Backoff,
+    ) -> Result<Infallible, Failure> {
         let Some(failure) = self.until_failure(inbox).await else {
             self.ended.cancel();
             return pending().await;

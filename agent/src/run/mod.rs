@@ -134,8 +134,7 @@ async fn run_role(
     // The core's orders bound the queue: it has their results, and the runtimes' events of containers.
     let (tell, told) = mpsc::unbounded_channel();
     let authority = masters.authority();
-    let (link, link_handle) =
-        Link::new(masters, Arc::clone(&host));
+    let (link, link_handle) = Link::new(masters, Arc::clone(&host));
     let dialling = Dialling {
         identities: Some(membership.identities()),
         membership: Some(membership.clone()),

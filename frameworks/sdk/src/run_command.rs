@@ -1,6 +1,7 @@
 //! The simplest framework: runs one command and returns its result.
 
 use meros_proto::ids::TaskId;
+use meros_proto::phrase;
 use meros_proto::resources::{Name, Resource, Resources, Scalar};
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1;
@@ -167,9 +168,7 @@ fn exit_code(state: v1::TaskState, message: &str) -> Option<i32> {
     if state == v1::TaskState::TaskFinished {
         return Some(0);
     }
-    let (_, rest) = message.split_once("exited with status ")?;
-    let digits = rest.split(|c: char| !c.is_ascii_digit() && c != '-').next()?;
-    digits.parse().ok()
+    phrase::exit_code(message)
 }
 
 /// The URL of the task's sandbox on the agent of `offer`.

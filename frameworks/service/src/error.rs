@@ -3,14 +3,12 @@
 use std::io;
 
 use meros_access::api_token;
+use meros_proto::phrase::{FAILED_OVER, UNAUTHENTICATED};
 use meros_runtime::server::ListenError;
 use meros_sdk::driver::{AddressError, Credential};
 use meros_sdk::state::StateError;
 
 use crate::store::{self, SchemaError};
-
-/// How the store and the scheduler API refuse a credential.
-const UNAUTHENTICATED: [&str; 3] = ["say who you are", "wrong credentials", "answered 401"];
 
 /// Why a process could not start, or failed.
 #[derive(Debug, thiserror::Error)]
@@ -63,9 +61,7 @@ impl RunError {
         let is_unauthenticated = match &self {
             Self::State(StateError::Refused(why))
             | Self::Schema(SchemaError::State(StateError::Refused(why)))
-            | Self::Scheduler(SchedulerError::SentAway(why)) => {
-                UNAUTHENTICATED.iter().any(|words| why.contains(words))
-            }
+            | Self::Scheduler(SchedulerError::SentAway(why)) => UNAUTHENTICATED.is_in(why),
             _ => false,
         };
         let has_token = credential.is_some_and(|it| api_token::in_header(&it.basic()).is_some());
@@ -90,7 +86,7 @@ pub(crate) fn is_permanent(error: &RunError) -> bool {
         // A full store refuses one change. The next term continues without it.
         RunError::Persist(error) => !store::cause(error)
             .is_some_and(|cause| passes(cause) || matches!(cause, StateError::Refused(_))),
-        RunError::Scheduler(SchedulerError::SentAway(why)) => !why.contains("failed over"),
+        RunError::Scheduler(SchedulerError::SentAway(why)) => !FAILED_OVER.is_in(why),
         _ => true,
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_proto::extension;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId, MasterId, OfferId, OperationId, TaskId};
+use meros_proto::phrase::{FRAMEWORK_NOT_FOUND, STREAM_ID};
 use meros_proto::resources::{Conversion, Role};
 
 use crate::explain::Explanation;
@@ -84,7 +85,7 @@ pub enum Answer {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// A scheduler's call for an unknown or removed framework.
-    #[error("Framework cannot be found")]
+    #[error("{FRAMEWORK_NOT_FOUND}")]
     FrameworkNotFound,
     /// The caller's principal isn't the framework's.
     #[error(
@@ -100,7 +101,7 @@ pub enum Refusal {
     StreamIdMissing,
     /// The call belongs to an older stream.
     #[error(
-        "The stream ID '{given}' included in this request didn't match the stream ID currently \
+        "The {STREAM_ID} '{given}' included in this request didn't match the stream ID currently \
          associated with framework ID '{framework}'"
     )]
     StreamIdMismatch {

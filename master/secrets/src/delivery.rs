@@ -8,9 +8,10 @@ use meros_master_term::callers::is_private;
 use meros_objects::Key;
 use meros_plugin_api::secret_resolver::{Lookup, ResolveError};
 use meros_proto::link::{FromMaster, SecretAnswer, SecretRequest, from_master};
+use meros_proto::phrase::MISSING_SECRET;
 use meros_runtime::server::Connection;
 use meros_runtime::spawn::spawn;
-use meros_secrets::{MISSING, Reference, Store, VALUE_BYTES_MAX, split_grant};
+use meros_secrets::{Reference, Store, VALUE_BYTES_MAX, split_grant};
 use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
@@ -210,7 +211,7 @@ impl Secrets {
         match resolver.resolve(lookup).await {
             Ok(value) if value.len() <= VALUE_BYTES_MAX => Ok(value),
             Ok(_) => Err(format!("'{reference}' has more than {} KiB", VALUE_BYTES_MAX >> 10)),
-            Err(ResolveError::Missing(why)) => Err(format!("{MISSING}{why}")),
+            Err(ResolveError::Missing(why)) => Err(format!("{MISSING_SECRET}{why}")),
             Err(ResolveError::Failed(why)) => Err(format!("cannot read '{reference}': {why}")),
             Err(_) => Err(format!("cannot read '{reference}'")),
         }
@@ -226,6 +227,6 @@ fn field_of(value: &[u8], field: &str, key: &Key) -> Result<Bytes, String> {
     match fields.remove(field) {
         Some(Value::String(text)) => Ok(text.into()),
         Some(other) => Ok(other.to_string().into()),
-        None => Err(format!("{MISSING}the {key} has no key {field:?}")),
+        None => Err(format!("{MISSING_SECRET}the {key} has no key {field:?}")),
     }
 }

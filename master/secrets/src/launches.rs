@@ -12,12 +12,13 @@ use meros_objects::Key;
 use meros_objects::kinds::secret::Version;
 use meros_plugin_api::secret_resolver::SecretResolver;
 use meros_proto::ids::AgentId;
+use meros_proto::phrase::MISSING_SECRET;
 use meros_proto::resources::Role;
 use meros_proto::v1;
 use meros_runtime::clock::Clock;
 use meros_runtime::sync::lock;
 use meros_secrets::places::{self, Found, Place};
-use meros_secrets::{FileOptions, GRANT_SEPARATOR, MISSING, Reference, Store, split_grant};
+use meros_secrets::{FileOptions, GRANT_SEPARATOR, Reference, Store, split_grant};
 
 use super::Secrets;
 use super::grants::{Grant, Subject};
@@ -140,7 +141,7 @@ impl Secrets {
         if let Some(versions) = self.versions(&key) {
             return versions.get(reference.version).cloned().ok_or_else(|| {
                 let number = reference.version.unwrap_or_default();
-                format!("{MISSING}there is no version {number} of the {key}")
+                format!("{MISSING_SECRET}there is no version {number} of the {key}")
             });
         }
         match reference.path.split_once('/') {
@@ -149,7 +150,7 @@ impl Secrets {
                     "the reference '{reference}' is to the namespace {first}, but the task is in {namespace}"
                 ))
             }
-            _ => Err(format!("{MISSING}there is no {key}")),
+            _ => Err(format!("{MISSING_SECRET}there is no {key}")),
         }
     }
 

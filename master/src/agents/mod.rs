@@ -26,12 +26,12 @@ use meros_master_term::metrics::Counter;
 use meros_proto::caller::Caller;
 use meros_proto::link::agent_link_server::AgentLink;
 use meros_proto::link::{FromAgent, FromMaster, Hello, from_agent, from_master};
+use meros_proto::phrase::CERTIFICATE_REVOKED;
 use meros_proto::versions::{self, PROTOCOL_MAX, PROTOCOL_MIN};
 use meros_runtime::inbox::{BulkTurn, Refused};
 use meros_runtime::server::Connection;
 use meros_runtime::spawn::spawn;
 use meros_runtime::tls::accept::TlsMode;
-use meros_runtime::tls::enrol::REVOKED;
 use tokio::sync::watch;
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tokio_util::sync::CancellationToken;
@@ -175,7 +175,7 @@ enum SessionError {
     OtherProtocol { min: u32, max: u32 },
     #[error("the master's ACLs refuse agents: `register_agents` must permit the principals ANY")]
     NotAuthorized,
-    #[error("{REVOKED}")]
+    #[error("{CERTIFICATE_REVOKED}")]
     Revoked,
     #[error(transparent)]
     InvalidMessage(#[from] InvalidMessage),

@@ -18,6 +18,7 @@ use meros_master_core::{Input, SchedulerEvent, StreamRef};
 use meros_master_term::connections::OutgoingQueue;
 use meros_master_term::viewer::Viewer;
 use meros_proto::caller::Caller;
+use meros_proto::phrase::READ_TOO_SLOWLY;
 use meros_proto::recordio;
 use meros_proto::v1::MasterInfo;
 use meros_proto::wire::{self, Encoding};
@@ -133,7 +134,8 @@ impl EventBody {
     /// The ERROR event after an overflow.
     fn append_overflow_error(&self, piece: &mut Vec<u8>) {
         if self.outgoing.overflown.is_cancelled() {
-            let message = "The event stream was closed because it was read too slowly".to_owned();
+            let message =
+                format!("The event stream was closed because it was read {READ_TOO_SLOWLY}");
             let error = wire::encode(self.encoding, &scheduler_events::error(message));
             recordio::append_record(piece, &error);
         }

@@ -14,13 +14,13 @@ use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::{TRASH_SECONDS, Volume};
 use meros_objects::{Key, Kind, Object, Spec, Table, kinds};
 use meros_proto::error_code::ErrorCode;
+use meros_proto::phrase::RESERVATION;
 use meros_runtime::clock::Clock;
 use serde_json::json;
 
 use super::secret::remove_values;
 use super::user_group::members_of;
 use super::{Completion, Controller, Later, ObjectError, Transaction};
-use crate::namespaces::RESERVATION;
 
 /// The most namespaces.
 const NAMESPACES_MAX: usize = 10_000;
@@ -99,7 +99,7 @@ impl Controller for Namespaces {
             self.objects.read(|it| check_outside_members(&it.table, &key.name))?;
             if let Some(found) = self.secrets.ask_for_user(key).await? {
                 let message = format!("the {key} still has {found}");
-                return Err(match found.starts_with(RESERVATION) {
+                return Err(match RESERVATION.begins(&found) {
                     true => ObjectError::NamedConflict(ErrorCode::HasReservation, message),
                     false => ObjectError::Conflict(message),
                 });

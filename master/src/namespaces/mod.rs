@@ -20,5 +20,5 @@ mod requests;
 
 pub(crate) use definitions::definition;
 pub(crate) use feed::NamespaceFeed;
-pub(crate) use occupants::{RESERVATION, occupant};
+pub(crate) use occupants::occupant;
 pub(crate) use requests::{Counted, OpenRequests, Place};

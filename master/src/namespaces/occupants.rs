@@ -2,11 +2,9 @@
 
 use meros_master_core::Snapshot;
 use meros_objects::kinds::namespace::{of_principal, of_role};
+use meros_proto::phrase::RESERVATION;
 use meros_proto::resources::Role;
 use meros_proto::task_state::is_terminal;
-
-/// Begins that kind of occupant. Masters of all releases send each other only the description.
-pub(crate) const RESERVATION: &str = "a reservation";
 
 /// Describes something in the roles of `name`, or with one of its principals. Tasks that have ended count only for a
 /// new namespace, whose members could read their sandboxes.

@@ -1,8 +1,8 @@
 //! Which agent calls, for the services beside the link.
 
 use meros_proto::ids::AgentId;
+use meros_proto::phrase::CERTIFICATE_REVOKED;
 use meros_runtime::server::Connection;
-use meros_runtime::tls::enrol::REVOKED;
 use tonic::Status;
 
 use crate::log::raft::{Node, Registry};
@@ -27,7 +27,7 @@ pub fn authenticate(
         };
         match holder {
             Some(holder) if holders.revoked().contains_key(holder) => {
-                Err(Status::permission_denied(REVOKED))
+                Err(Status::permission_denied(CERTIFICATE_REVOKED.to_string()))
             }
             _ if holders.of(&id) == holder => Ok(id),
             _ => Err(Status::permission_denied(format!("it has no certificate of {id}"))),

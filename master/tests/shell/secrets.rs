@@ -50,7 +50,7 @@ async fn an_agent_gets_only_the_version_that_its_task_was_launched_with() {
     let refusal =
         scheduler.wait_for("UPDATE").await.update.and_then(|it| it.status).expect("a status");
     assert_eq!(
-        meros_secrets::missing_in(refusal.message()),
+        meros_proto::phrase::MISSING_SECRET.after(refusal.message()),
         Some("there is no secret none in namespace default")
     );
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use meros_proto::ids::{AgentId, TaskId};
+use meros_proto::phrase;
 use serde::{Deserialize, Serialize};
 
 use crate::Millis;
@@ -169,14 +170,13 @@ impl Attempt {
     }
     /// Mesos reports it only in the status's message.
     pub fn exit_code(&self) -> Option<i32> {
-        let reported =
-            self.message.split_once(" exited with status ").and_then(|(_, code)| code.parse().ok());
+        let reported = phrase::exit_code(&self.message);
         self.reported_code.or(reported).or((self.state == AttemptState::Succeeded).then_some(0))
     }
 
     /// As `strsignal` describes it.
     pub fn signal(&self) -> Option<&str> {
-        self.message.split_once(" terminated with signal ").map(|(_, signal)| signal)
+        phrase::SIGNALLED.after(&self.message)
     }
 }
 

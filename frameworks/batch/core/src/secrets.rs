@@ -114,5 +114,5 @@ impl Batch {
 /// What an ended attempt has lacked, if it never started for want of a secret. That is no failure.
 pub(crate) fn lacked_secret<'a>(spec: &JobSpec, attempt: &'a Attempt) -> Option<&'a str> {
     let is_possible = attempt.started_at.is_none() && !spec.task.secrets.is_empty();
-    meros_secrets::missing_in(&attempt.message).filter(|_| is_possible)
+    meros_proto::phrase::MISSING_SECRET.after(&attempt.message).filter(|_| is_possible)
 }

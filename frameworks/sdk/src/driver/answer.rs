@@ -2,6 +2,7 @@
 //! API).
 
 use meros_proto::error_code::ErrorCode;
+use meros_proto::phrase::{FRAMEWORK_NOT_FOUND, STREAM_ID};
 use meros_proto::v1::scheduler::call::Type;
 
 /// How to react to a response to SUBSCRIBE that isn't an event stream.
@@ -49,11 +50,9 @@ impl ToCall {
             200..300 => Self::Taken,
             429 | 503 => Self::Busy,
             302 | 307 | 403 => Self::Unsubscribed,
-            // Mesos's two errors for a stream that was replaced or forgotten.
-            400 if message.contains("Stream-Id") || message.contains("stream ID") => {
+            400 if STREAM_ID.is_in(message) || FRAMEWORK_NOT_FOUND.is_in(message) => {
                 Self::Unsubscribed
             }
-            400 if message.contains("Framework cannot be found") => Self::Unsubscribed,
             _ => Self::Refused,
         }
     }

@@ -77,11 +77,3 @@ pub(super) fn interpret(wire: Wire) -> Result<ReceivedEvent, Malformed> {
         }
     })
 }
-
-/// Whether an ERROR means that the framework was removed, so that its ID must not be used again.
-pub(super) fn means_removed(message: &str) -> bool {
-    let message = message.to_ascii_lowercase();
-    ["has been removed", "was removed", "torn down", "has been torn down"]
-        .iter()
-        .any(|text| message.contains(text))
-}

@@ -4,6 +4,8 @@ use std::error::Error;
 use std::io;
 use std::time::Duration;
 
+use meros_proto::phrase::UNTRUSTED;
+
 /// Why there is no complete response.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
@@ -58,7 +60,7 @@ impl HttpError {
     /// Whether the server's certificate was refused.
     pub fn is_untrusted(&self) -> bool {
         // Released programs match all variants and fields, so the cause can only be in the text.
-        matches!(self, Self::Connect { why, .. } | Self::Broken { why, .. } if why.contains("certificate"))
+        matches!(self, Self::Connect { why, .. } | Self::Broken { why, .. } if UNTRUSTED.is_in(why))
     }
 }
 

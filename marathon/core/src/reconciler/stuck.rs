@@ -6,9 +6,7 @@ use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::path_id::PathId;
 use crate::state::Marathon;
-
-/// How agents begin the message of a task whose image or files they couldn't get, or that they couldn't start.
-const NOT_LAUNCHED: &str = "Failed to launch container";
+use meros_proto::phrase::NOT_LAUNCHED;
 
 impl Marathon {
     /// Whether `plan` gives an app that `deployment` is stuck on a new revision, removes it, or scales away
@@ -46,7 +44,7 @@ impl Marathon {
 
     fn is_stuck(&self, target: &RunSpec) -> bool {
         let fails_to_launch = self.failures.get(&target.id).is_some_and(|failure| {
-            failure.version >= target.revision() && failure.message.starts_with(NOT_LAUNCHED)
+            failure.version >= target.revision() && NOT_LAUNCHED.begins(&failure.message)
         });
         matches!(self.reconciler.of(&target.id).pause(), Some(Pause::Failure(_)))
             || self.fails_to_fetch(target)

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Event, Key, Spec};
+use meros_proto::phrase::MISSING_SECRET;
 use meros_proto::time::{Mono, Now};
 use meros_service_core::{AwaitedClaims, Claims, Needed, ObjectEvent, TaskUpdate, missing_secret};
 
@@ -194,7 +195,7 @@ impl Marathon {
             return false;
         }
         let is_possible = task.condition.is_failure() && !spec.secrets.sources.is_empty();
-        let Some(why) = meros_secrets::missing_in(&update.message).filter(|_| is_possible) else {
+        let Some(why) = MISSING_SECRET.after(&update.message).filter(|_| is_possible) else {
             return false;
         };
         let retry_at = now.mono + RETRY_MISSING;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use meros_namespaces::Limit;
 use meros_proto::ids::{FrameworkId, StreamId};
+use meros_proto::phrase::{FAILED_OVER, FRAMEWORK_REMOVED};
 use meros_proto::subscription::Attempt;
 use meros_proto::time::Now;
 
@@ -80,7 +81,7 @@ impl Master {
         self.check_user(&spec)?;
         let Some(id) = id else { return Ok(spec) };
         if self.registry.state().is_removed(id) {
-            return Err("Framework has been removed".to_owned());
+            return Err(format!("Framework {FRAMEWORK_REMOVED}"));
         }
         match self.frameworks.find(id) {
             Some((_, known)) if may_claim && known.spec.principal.is_none() => Ok(spec),
@@ -154,7 +155,7 @@ impl Master {
             self.drop_stream(now, index, None, out);
             out.effect(Effect::CloseStream { stream });
         } else {
-            self.drop_stream(now, index, Some("Framework failed over"), out);
+            self.drop_stream(now, index, Some(&FAILED_OVER.to_string()), out);
         }
     }
 

@@ -16,11 +16,3 @@ pub const VALUE_BYTES_MAX: usize = 500 << 10;
 pub const AGENT_FEATURE: &str = "secrets";
 /// What the master adds to the runtimes of any other agent in its feed.
 pub const WITHOUT_SECRETS: &str = "without=secrets";
-
-/// Comes before the reason in the status of a task that can't start until a secret or config is created.
-pub const MISSING: &str = "Missing secret: ";
-
-/// What a task lacks, if its status has this message.
-pub fn missing_in(message: &str) -> Option<&str> {
-    message.split_once(MISSING).map(|(_, what)| what)
-}

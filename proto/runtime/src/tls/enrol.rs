@@ -20,9 +20,6 @@ use super::token::Invitation;
 
 /// With this metadata a request for renewal waits until the authority with that digest is replaced.
 pub const AFTER_AUTHORITY: &str = "meros-after-authority";
-/// What masters answer to the certificate of an agent that was removed.
-pub const REVOKED: &str = "its certificate was revoked when the agent was removed: start it with --join and a \
-    token, as `meros master tokens` prints it";
 
 /// The purpose of the signature with which a host proves that it had a certificate.
 pub const PROOF: &str = "enrolment";

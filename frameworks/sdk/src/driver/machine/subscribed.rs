@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use meros_proto::extension;
 use meros_proto::ids::{AgentId, ExecutorId};
+use meros_proto::phrase::{FRAMEWORK_REMOVED, READ_TOO_SLOWLY};
 use meros_proto::time::Mono;
 use meros_proto::v1::scheduler::{self, call};
 use tracing::{info, warn};
 
 use super::{Effect, Machine, Opening, Out, State, Subscription};
 use crate::driver::event::{CallFailed, Event};
-use crate::driver::interpret::{ReceivedEvent, interpret, means_removed};
+use crate::driver::interpret::{ReceivedEvent, interpret};
 use crate::driver::leader_search::LeaderSearch;
 
 impl Machine {
@@ -81,7 +82,7 @@ impl Machine {
 
     /// ERROR after SUBSCRIBED.
     fn error(&mut self, now: Mono, attempt: u64, message: String, out: &mut Out) {
-        match means_too_slow(&message) {
+        match READ_TOO_SLOWLY.is_in(&message) {
             true => self.closed(now, attempt, message, out),
             false => self.finish(message, out),
         }
@@ -91,7 +92,7 @@ impl Machine {
     pub(super) fn finish(&mut self, message: String, out: &mut Out) {
         warn!(message, "the master ended the subscription");
         self.end(out);
-        out.effect(Effect::Tell(Box::new(if means_removed(&message) {
+        out.effect(Effect::Tell(Box::new(if FRAMEWORK_REMOVED.is_in(&message) {
             Event::Removed { message }
         } else {
             Event::Error { message }
@@ -224,13 +225,4 @@ fn hello_without_features() -> Event {
         executor: ExecutorId::parse(extension::SENDER).expect("the sender is an id"),
         data: extension::wrap_event(hello).data.unwrap_or_default(),
     }
-}
-
-/// Whether the master closed the stream because the framework read too slowly. The driver
-/// subscribes again in that case.
-fn means_too_slow(message: &str) -> bool {
-    let message = message.to_ascii_lowercase();
-    ["too slow", "slow reader", "queue is full", "queue full", "too many events"]
-        .iter()
-        .any(|text| message.contains(text))
 }

@@ -4,11 +4,8 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::app_ids::path_in;
 use meros_cli_shared::failure::Failure;
 use meros_draft::json::{items, text};
+use meros_proto::phrase::ID_TAKEN;
 use serde_json::Value;
-
-/// Parts of Marathon's messages.
-const RULES: [&str; 3] =
-    ["already exists.", "may not have the same identifier", "may not share the same id"];
 
 /// Replaces `failure` if it is the refusal of a taken id among `wanted`, the ids in a request to `path`.
 pub(super) async fn explain(
@@ -17,7 +14,7 @@ pub(super) async fn explain(
     path: &str,
     wanted: &[String],
 ) -> Failure {
-    if !RULES.iter().any(|rule| failure.to_string().contains(rule)) {
+    if !ID_TAKEN.is_in(&failure.to_string()) {
         return failure;
     }
     let apps: Value = marathon.get("/v2/apps").await.unwrap_or_default();

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use meros_draft::json::{items, text};
 use meros_draft::ordered;
 use meros_proto::labels::{GLOBAL, RESTART, RESTART_MAX_ATTEMPTS, RESTART_WINDOW};
+use meros_proto::phrase::NOT_LAUNCHED;
 use serde_json::{Value, json};
 
-use super::failed_starts::NOT_LAUNCHED;
 use super::statuses::Status;
 use super::waiting;
 use crate::client::api::Api;
@@ -149,7 +149,7 @@ impl AppState {
     pub fn last_failure(&self) -> String {
         match text(&self.app["lastTaskFailure"]["message"]) {
             // Such a task has no output.
-            message if message.starts_with(NOT_LAUNCHED) => {
+            message if NOT_LAUNCHED.begins(message) => {
                 format!(
                     "last failure: {message} (on {})",
                     text(&self.app["lastTaskFailure"]["host"])

@@ -9,11 +9,12 @@ use std::time::Duration;
 use meros_draft::json::{items, text};
 use meros_proto::containers::SEE_DOCTOR;
 use meros_proto::labels::{GLOBAL, RESTART, RESTART_MAX_ATTEMPTS};
+use meros_proto::phrase::NOT_LAUNCHED;
 use serde_json::Value;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::apps::{AppState, given_up, giving_up};
-use super::failed_starts::{FailedStarts, NOT_LAUNCHED};
+use super::failed_starts::FailedStarts;
 use super::pulls::Pulls;
 use crate::client::api::Api;
 use crate::client::outage::outlast;
@@ -376,7 +377,7 @@ impl Follower {
         let ports = event["ports"].as_array().into_iter().flatten();
         let ports: Vec<String> = ports.map(|port| format!(":{port}")).collect();
         if matches!(state, "TASK_FAILED" | "TASK_ERROR" | "TASK_FINISHED" | "unhealthy") {
-            match message.starts_with(NOT_LAUNCHED) {
+            match NOT_LAUNCHED.begins(message) {
                 true => {
                     self.failed_starts.note(app, text(&event["taskId"]), text(&event["slaveId"]));
                 }

@@ -4,8 +4,6 @@
 
 use std::collections::BTreeMap;
 
-/// How agents begin the message of a task that they couldn't start.
-pub(super) const NOT_LAUNCHED: &str = "Failed to launch container";
 /// For one instance: on one agent, and on all together.
 const ON_AGENT_MAX: usize = 3;
 const IN_ALL_MAX: usize = 5;

@@ -17,6 +17,7 @@ use meros_cli_shared::output::terminal::escape;
 use meros_compose::{Job, Kind, Stack, Work};
 use meros_draft::json::{items, text};
 use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE};
+use meros_proto::phrase;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::Value;
 
@@ -359,7 +360,7 @@ impl Start<'_> {
 
 /// The advice for crashes is of no use for a service that is meant to end.
 fn explain_success(failure: Failure) -> Failure {
-    match failure.to_string().lines().next().is_some_and(|it| it.ends_with("exited with status 0")) {
+    match phrase::exit_code(failure.what().lines().next().unwrap_or_default()) == Some(0) {
         true => failure.hint(
             "a service is restarted after a success, too, with `restart: always` and in a stack file; \
              with `restart: on-failure` it runs once",
