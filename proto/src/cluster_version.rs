@@ -34,6 +34,8 @@ pub enum Gate {
     ProviderOptions,
     /// The instances of dead hosts are replaced early, and dead masters make room for their successors.
     HostPolicy,
+    /// An authority can be replaced so that its certificates stop working.
+    StolenAuthority,
 }
 
 /// Something was asked for that has to wait until the upgrade is finalized.
@@ -80,6 +82,7 @@ impl Gate {
         Self::QuotaEnforcement,
         Self::ProviderOptions,
         Self::HostPolicy,
+        Self::StolenAuthority,
     ];
 
     /// The first version that allows it.
@@ -99,6 +102,7 @@ impl Gate {
             Self::QuotaEnforcement => "enforcement of quotas on use",
             Self::ProviderOptions => "trusted addresses or device clients of identity providers",
             Self::HostPolicy => "fast replacement of dead hosts",
+            Self::StolenAuthority => "way to shut out a stolen server",
         }
     }
 }

@@ -8,7 +8,8 @@ use meros_proto::time::Now;
 use crate::input::ReplyTo;
 use crate::output::{Answer, Effect, Refusal};
 use crate::registry::ops::{
-    AuthorityRenewed, JoinSecretsChanged, RecoveryKeySet, TrustEstablished,
+    AuthorityRenewed, AuthorityStolen, JoinSecretsChanged, RecoveryKeySet, StolenAuthorityLeft,
+    TrustEstablished,
 };
 use crate::registry::{JoinSecrets, Op, Secret, Trust};
 use crate::{Master, Out};
@@ -32,6 +33,15 @@ pub enum TrustOrder {
         /// How long certificates of the current authority remain valid.
         good_for: Duration,
     },
+    /// Replaces a stolen authority, and the join secrets. The fields are those of `Renew`.
+    ReplaceStolen {
+        certificate: Bytes,
+        key: Secret,
+        bridge: Bytes,
+        secrets: JoinSecrets,
+    },
+    /// Ends all trust in that one.
+    LeaveStolen(StolenAuthorityLeft),
 }
 
 impl Master {
@@ -46,6 +56,12 @@ impl Master {
             TrustOrder::Establish(trust) => TrustEstablished { trust }.into(),
             TrustOrder::ChangeSecrets(secrets) => JoinSecretsChanged { secrets }.into(),
             TrustOrder::SetRecoveryKey(op) => op.into(),
+            TrustOrder::LeaveStolen(op) => op.into(),
+            TrustOrder::ReplaceStolen { certificate, key, bridge, secrets } => {
+                let renewal =
+                    AuthorityRenewed { certificate, key, bridge, at: now.wall, until: now.wall };
+                AuthorityStolen { renewal, secrets }.into()
+            }
             TrustOrder::Renew { certificate, key, bridge, good_for } => {
                 let (at, until) = (now.wall, now.wall + good_for);
                 AuthorityRenewed { certificate, key, bridge, at, until }.into()

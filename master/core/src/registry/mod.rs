@@ -56,6 +56,6 @@ pub use priority_class::{CLASS_ROLES_MAX, PRIORITY_CLASSES_MAX, PriorityClass};
 pub use quota::Quota;
 pub use rejected::Rejected;
 pub use state::{Cluster, State, VERSION};
-pub use trust::{FormerAuthority, JoinSecrets, Secret, Trust};
+pub use trust::{FormerAuthority, JoinSecrets, Secret, Theft, Trust};
 
 pub(crate) use propose::Registry;

@@ -10,11 +10,11 @@ use crate::registry::field::{Field, Fields};
 use crate::registry::ops::{
     AgentAdmitted, AgentBound, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled,
     AgentLocated, AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable,
-    AuthorityRenewed, ClusterCreated, ClusterVersionRaised, DrainFinished, DrainStarted,
-    DrainStartedUntil, DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed,
-    JoinSecretsChanged, MachinesDown, MachinesUp, MaintenanceScheduled, PriorityClassSet,
-    QuotaRemoved, QuotasSet, RecoveryKeySet, RemovedFrameworksTrimmed, TrustEstablished,
-    UnreachableTrimmed, WeightsSet,
+    AuthorityRenewed, AuthorityStolen, ClusterCreated, ClusterVersionRaised, DrainFinished,
+    DrainStarted, DrainStartedUntil, DrainStopped, FrameworkIdsTaken, FrameworkRemoved,
+    GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp, MaintenanceScheduled,
+    PriorityClassSet, QuotaRemoved, QuotasSet, RecoveryKeySet, RemovedFrameworksTrimmed,
+    StolenAuthorityLeft, TrustEstablished, UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{Rejected, State};
 
@@ -149,6 +149,8 @@ operations! {
     31 AgentBound,
     32 RecoveryKeySet,
     33 AgentLocated,
+    34 AuthorityStolen,
+    35 StolenAuthorityLeft,
 }
 
 impl Op {

@@ -40,6 +40,10 @@ pub enum Rejected {
         "the authority was renewed before: hosts may have certificates of the one before it until {0}"
     )]
     RenewedLately(Timestamp),
+    #[error("the cluster is still leaving a stolen authority, which takes less than a minute")]
+    LeavingAuthority,
+    #[error("that isn't the stolen authority")]
+    NotStolen,
     #[error("agent {0} belongs to a certificate already")]
     AgentBound(AgentId),
     #[error("the cluster has a recovery key already")]

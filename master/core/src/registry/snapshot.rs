@@ -20,6 +20,8 @@ const LAYOUT_4: u16 = 4;
 const LAYOUT_5: u16 = 5;
 /// As [`LAYOUT_5`], with the locations of agents after the recovery key.
 const LAYOUT_6: u16 = 6;
+/// As [`LAYOUT_6`], with the state of a theft after the former authority.
+const LAYOUT_7: u16 = 7;
 
 field_struct!(State {
     cluster,
@@ -52,6 +54,7 @@ impl State {
     /// The record type of this state's snapshot in a log.
     pub fn snapshot_kind(&self) -> RecordKind {
         let version = match self.labels.is_empty() {
+            _ if self.trust.as_ref().is_some_and(|it| it.theft().is_some()) => LAYOUT_7,
             _ if !self.locations.is_empty() => LAYOUT_6,
             _ if self.holders != Holders::default() || self.recovery_key.is_some() => LAYOUT_5,
             _ if self.needs_layout_4() => LAYOUT_4,
@@ -89,6 +92,7 @@ impl State {
         self.put(&mut bytes);
         if let Some(former) = self.trust.as_ref().and_then(|trust| trust.former.as_ref()) {
             former.put(&mut bytes);
+            former.theft.iter().for_each(|theft| theft.put(&mut bytes));
         }
         bytes
     }
@@ -102,7 +106,7 @@ impl State {
         let without_trust = [bytes, &[0]].concat();
         let bytes = match (kind.number, kind.version) {
             (NUMBER, 1) => &without_trust,
-            (NUMBER, FORMAT | WITH_LABELS | LAYOUT_4 | LAYOUT_5 | LAYOUT_6) => bytes,
+            (NUMBER, FORMAT..=LAYOUT_7) => bytes,
             _ => return Err(BadRecord::Unknown(kind)),
         };
         let mut fields = Fields::new(kind, bytes);
@@ -120,7 +124,9 @@ impl State {
             ..Self::take(&mut fields)?
         };
         if let Some(trust) = state.trust.as_mut().filter(|_| !fields.is_at_end()) {
-            Arc::make_mut(trust).former = Some(FormerAuthority::take(&mut fields)?);
+            let former = FormerAuthority::take(&mut fields)?;
+            let theft = (kind.version >= LAYOUT_7).then(|| Field::take(&mut fields)).transpose()?;
+            Arc::make_mut(trust).former = Some(FormerAuthority { theft, ..former });
         }
         if let Some(why) = state.contradiction() {
             return Err(fields.bad(why));

@@ -40,6 +40,13 @@ pub struct Trust {
     pub former: Option<FormerAuthority>,
 }
 
+impl Trust {
+    /// `None` unless the previous authority was stolen.
+    pub fn theft(&self) -> Option<Theft> {
+        self.former.as_ref()?.theft
+    }
+}
+
 /// Without `former`, which is at the end of a snapshot.
 impl Field for Trust {
     fn put(&self, out: &mut Vec<u8>) {
@@ -54,7 +61,7 @@ impl Field for Trust {
     }
 }
 
-/// The previous certificate authority. Its certificates remain valid until they expire.
+/// The previous certificate authority. Its certificates remain valid until they expire, unless it was stolen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FormerAuthority {
     /// The certificate, in DER.
@@ -63,9 +70,31 @@ pub struct FormerAuthority {
     pub bridge: Bytes,
     /// When the last certificate expires. From then on, this authority isn't trusted any more.
     pub until: Timestamp,
+    /// Set if somebody else has its key. Then `until` is the time of its replacement.
+    pub theft: Option<Theft>,
 }
 
-field_struct!(FormerAuthority { certificate, bridge, until });
+field_struct!(FormerAuthority { certificate, bridge, until } without theft);
+
+/// How far the cluster has left an authority that was stolen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Theft {
+    /// The members are getting new certificates. Until then they need the old ones for the replicated logs and
+    /// for the agents' open links.
+    Leaving,
+    /// Its certificates open nothing.
+    Left,
+}
+
+impl Field for Theft {
+    fn put(&self, out: &mut Vec<u8>) {
+        (*self == Self::Left).put(out);
+    }
+
+    fn take(fields: &mut Fields<'_>) -> Result<Self, BadRecord> {
+        Ok(if bool::take(fields)? { Self::Left } else { Self::Leaving })
+    }
+}
 
 /// The secrets in tokens with which hosts join the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

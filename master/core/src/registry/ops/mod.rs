@@ -41,7 +41,8 @@ pub use priority_class::PriorityClassSet;
 pub use quota::{QuotaRemoved, QuotasSet};
 pub use trim::{GoneTrimmed, RemovedFrameworksTrimmed, UnreachableTrimmed};
 pub use trust::{
-    AgentBound, AuthorityRenewed, JoinSecretsChanged, RecoveryKeySet, TrustEstablished,
+    AgentBound, AuthorityRenewed, AuthorityStolen, JoinSecretsChanged, RecoveryKeySet,
+    StolenAuthorityLeft, TrustEstablished,
 };
 pub use unreachable::{AgentReachable, AgentUnreachable};
 pub use weights::WeightsSet;

@@ -9,7 +9,7 @@ use meros_proto::time::Timestamp;
 use super::activity::expect;
 use crate::registry::field::field_struct;
 use crate::registry::op::Operation;
-use crate::registry::{FormerAuthority, JoinSecrets, Rejected, Secret, State, Trust};
+use crate::registry::{FormerAuthority, JoinSecrets, Rejected, Secret, State, Theft, Trust};
 
 /// The cluster got a certificate authority: its members authenticate each other by certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +83,10 @@ impl Operation for AuthorityRenewed {
     fn check(&self, state: &State) -> Result<(), Rejected> {
         let trust = state.trust.as_ref().ok_or(Rejected::NoTrust)?;
         match &trust.former {
-            Some(former) if former.until > self.at => Err(Rejected::RenewedLately(former.until)),
+            Some(former) if former.theft == Some(Theft::Leaving) => Err(Rejected::LeavingAuthority),
+            Some(former) if former.theft.is_none() && former.until > self.at => {
+                Err(Rejected::RenewedLately(former.until))
+            }
             _ => Ok(()),
         }
     }
@@ -93,8 +96,69 @@ impl Operation for AuthorityRenewed {
         let trust = Arc::make_mut(trust);
         let certificate = std::mem::replace(&mut trust.certificate, self.certificate.clone());
         trust.key = self.key.clone();
-        trust.former =
-            Some(FormerAuthority { certificate, bridge: self.bridge.clone(), until: self.until });
+        let (bridge, until) = (self.bridge.clone(), self.until);
+        trust.former = Some(FormerAuthority { certificate, bridge, until, theft: None });
+    }
+}
+
+/// The authority and the join secrets were replaced, because somebody else has them. An earlier authority that was
+/// still trusted isn't any more.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AuthorityStolen {
+    pub renewal: AuthorityRenewed,
+    pub secrets: JoinSecrets,
+}
+
+field_struct!(AuthorityStolen { renewal, secrets });
+
+impl Operation for AuthorityStolen {
+    const SINCE: u32 = 6;
+
+    fn check(&self, state: &State) -> Result<(), Rejected> {
+        match state.trust.as_ref().ok_or(Rejected::NoTrust)?.theft() {
+            Some(Theft::Leaving) => Err(Rejected::LeavingAuthority),
+            _ => Ok(()),
+        }
+    }
+
+    fn apply(&self, state: &mut State) {
+        self.renewal.apply(state);
+        JoinSecretsChanged { secrets: self.secrets.clone() }.apply(state);
+        set_theft(state, Theft::Leaving);
+    }
+}
+
+/// The certificates of the stolen authority stop working.
+///
+/// A master that has stored this entry knows that the one before it is committed. So a majority has new certificates
+/// before any master refuses the old ones.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StolenAuthorityLeft {
+    /// The stolen authority's certificate, in DER.
+    pub certificate: Bytes,
+}
+
+field_struct!(StolenAuthorityLeft { certificate });
+
+impl Operation for StolenAuthorityLeft {
+    const SINCE: u32 = 6;
+
+    fn check(&self, state: &State) -> Result<(), Rejected> {
+        let former = state.trust.as_ref().and_then(|trust| trust.former.as_ref());
+        match former.is_some_and(|it| it.theft.is_some() && it.certificate == self.certificate) {
+            true => Ok(()),
+            false => Err(Rejected::NotStolen),
+        }
+    }
+
+    fn apply(&self, state: &mut State) {
+        set_theft(state, Theft::Left);
+    }
+}
+
+fn set_theft(state: &mut State, theft: Theft) {
+    if let Some(former) = state.trust.as_mut().and_then(|it| Arc::make_mut(it).former.as_mut()) {
+        former.theft = Some(theft);
     }
 }
 

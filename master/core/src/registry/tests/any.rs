@@ -14,11 +14,11 @@ use proptest::prelude::*;
 use crate::registry::ops::{
     AgentAdmitted, AgentBound, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled,
     AgentLocated, AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable,
-    AuthorityRenewed, ClusterCreated, ClusterVersionRaised, DrainFinished, DrainStarted,
-    DrainStartedUntil, DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed,
-    JoinSecretsChanged, Location, MachinesDown, MachinesUp, MaintenanceScheduled, PriorityClassSet,
-    QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, TrustEstablished, UnreachableTrimmed,
-    WeightsSet,
+    AuthorityRenewed, AuthorityStolen, ClusterCreated, ClusterVersionRaised, DrainFinished,
+    DrainStarted, DrainStartedUntil, DrainStopped, FrameworkIdsTaken, FrameworkRemoved,
+    GoneTrimmed, JoinSecretsChanged, Location, MachinesDown, MachinesUp, MaintenanceScheduled,
+    PriorityClassSet, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, StolenAuthorityLeft,
+    TrustEstablished, UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{
     DrainConfig, JoinSecrets, MachineId, Op, PriorityClass, Quota, Secret, Trust, Unavailability,
@@ -169,6 +169,12 @@ fn trust_op() -> impl Strategy<Value = Op> {
                 AuthorityRenewed { certificate, key, bridge, at, until }.into()
             }
         ),
+        (info(), secret(), time(), secrets()).prop_map(|(certificate, key, at, secrets)| {
+            let renewal =
+                AuthorityRenewed { certificate, key, bridge: Bytes::new(), at, until: at };
+            AuthorityStolen { renewal, secrets }.into()
+        }),
+        info().prop_map(|certificate| StolenAuthorityLeft { certificate }.into()),
     ]
 }
 

@@ -129,3 +129,16 @@ fn a_snapshot_with_the_location_of_an_agent_can_be_read() {
     assert_eq!((&*location.hostname, &*location.ip), ("db.example.com", "10.0.0.2"));
     assert_eq!((state.snapshot_kind(), &state.encode()[..]), (kind, &sample[..]));
 }
+
+#[test]
+fn a_snapshot_with_a_stolen_authority_can_be_read() {
+    let kind = RecordKind { version: 7, ..State::SNAPSHOT };
+    let sample = include_bytes!("../../../../../tests/formats/0.4.0/registry-snapshot-7");
+    let state = State::decode(kind, sample).expect("it is known");
+    let former = state.trust().and_then(|it| it.former.as_ref()).expect("it has one");
+    assert_eq!(
+        (&*former.certificate, former.theft),
+        (&b"old"[..], Some(crate::registry::Theft::Left))
+    );
+    assert_eq!((state.snapshot_kind(), &state.encode()[..]), (kind, &sample[..]));
+}

@@ -7,12 +7,14 @@ use meros_proto::ids::{AgentId, ClusterId, FrameworkId};
 use meros_proto::resources::{Name, Role, Scalar};
 use meros_proto::time::Timestamp;
 
+use crate::registry::Theft;
 use crate::registry::ops::{
     AgentAdmitted, AgentDeactivated, AgentGone, AgentIdsTaken, AgentReachable, AgentReactivated,
-    AgentRemoved, AgentUnreachable, AuthorityRenewed, ClusterCreated, ClusterVersionRaised,
-    DrainFinished, DrainStarted, DrainStopped, FrameworkIdsTaken, FrameworkRemoved, GoneTrimmed,
-    JoinSecretsChanged, MachinesDown, MachinesUp, MaintenanceScheduled, QuotaRemoved, QuotasSet,
-    RemovedFrameworksTrimmed, TrustEstablished, UnreachableTrimmed, WeightsSet,
+    AgentRemoved, AgentUnreachable, AuthorityRenewed, AuthorityStolen, ClusterCreated,
+    ClusterVersionRaised, DrainFinished, DrainStarted, DrainStopped, FrameworkIdsTaken,
+    FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
+    MaintenanceScheduled, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, StolenAuthorityLeft,
+    TrustEstablished, UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{
     Activity, DrainConfig, FormerAuthority, JoinSecrets, MachineId, MachineMode, Op, Quota,
@@ -295,9 +297,22 @@ fn there_is_one_authority_and_its_tokens_can_change() {
         certificate: trust.certificate.clone(),
         bridge: Bytes::from_static(b"bridge"),
         until: at(9),
+        theft: None,
     };
     assert_eq!((&known.certificate[..], known.former.as_ref()), (&b"second"[..], Some(&former)));
     assert_eq!(known.secrets, secrets("old"), "tokens that were given out are good still");
     let mut state = state;
     assert_eq!(state.apply(&renewed("third", 9, 19).into()), Ok(()));
+
+    // A theft doesn't wait for the end of an ordinary renewal.
+    let stolen = |name| AuthorityStolen { renewal: renewed(name, 10, 10), secrets: secrets("new") };
+    let left = |name: &'static str| StolenAuthorityLeft { certificate: name.into() };
+    assert_eq!(state.apply(&left("second").into()), Err(Rejected::NotStolen));
+    assert_eq!(state.apply(&stolen("fourth").into()), Ok(()));
+    assert_eq!(state.apply(&stolen("fifth").into()), Err(Rejected::LeavingAuthority));
+    assert_eq!(state.apply(&renewed("fifth", 99, 199).into()), Err(Rejected::LeavingAuthority));
+    assert_eq!(state.apply(&left("third").into()), Ok(()));
+    let known = state.trust().expect("there is one");
+    assert_eq!((known.theft(), &known.secrets), (Some(Theft::Left), &secrets("new")));
+    assert_eq!(state.apply(&renewed("fifth", 1, 99).into()), Ok(()));
 }
