@@ -187,6 +187,27 @@ paths:
             application/json:
               schema: {type: object, properties: {former_until: {anyOf: [{type: string}, {type: 'null'}]}}}
         default: {$ref: '#/components/responses/Error'}
+  /masters/shut-out:
+    get:
+      operationId: getShutOut
+      summary: Show whether the certificates of a stolen authority have stopped working
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {authority: {type: string}, is_complete: {type: boolean}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: shutOut
+      summary: Replace a stolen certificate authority and the join tokens. Remove the stolen server first
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {authority: {type: string}, is_complete: {type: boolean}}}
+        default: {$ref: '#/components/responses/Error'}
   /masters/backup:
     post:
       operationId: backUp

@@ -212,6 +212,7 @@ fn start_features(
     secrets.lead(Arc::<Api>::downgrade(&api));
     term.spawn(Arc::clone(&api.namespaces).run());
     term.spawn(dead_masters::remove_replaced(Arc::clone(term), config.dead_master_timeout));
+    term.spawn(trust::theft::leave_stolen_authorities(Arc::clone(term)));
     if config.replace_dead_hosts {
         let (objects, policy) = (term.objects.clone(), HostPolicy { replace_dead: true });
         term.spawn(async move {

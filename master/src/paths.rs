@@ -58,6 +58,7 @@ meros_runtime::routes! {
         MastersPromote = "/masters/promote",
         MastersRecoveryKey = "/masters/recovery-key",
         MastersRemove = "/masters/remove",
+        MastersShutOut = "/masters/shut-out",
         MastersRenewCa = "/masters/renew-ca",
         MastersTokens = "/masters/tokens",
         MastersTransfer = "/masters/transfer",

@@ -261,7 +261,8 @@ class Manual(unittest.TestCase):
             api(name, {"master": api("listMasters")["masters"][0]["id"]}, refused=status)
         api("finalizeUpgrade", {})
         api("getTokens", {}, refused=409)
-        api("renewAuthority", refused=409)
+        for name in ("renewAuthority", "shutOut", "getShutOut"):
+            api(name, refused=409)
         # Only --access cluster has sessions.
         for name in ("beginSession", "endSession", "getSignInOptions"):
             api(name, refused=404)

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use meros_agent_base::registration::Registration;
+use meros_runtime::tls::membership::Announcement;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -23,8 +24,7 @@ pub struct Masters {
     /// where masters have certificates: somebody else may be there.
     file: Option<PathBuf>,
     turn: usize,
-    /// Their authority for certificates, as tokens name it; empty: they said none.
-    authority: watch::Sender<String>,
+    authority: watch::Sender<Announcement>,
     /// What [`Self::all`] returns, for those who follow it.
     known: watch::Sender<Vec<String>>,
     /// What a master has said since this process started.
@@ -141,19 +141,21 @@ impl Masters {
         self.members.subscribe()
     }
 
-    /// A master says from which authority certificates are to be.
-    pub(super) fn say_authority(&mut self, authority: String) {
-        if !authority.is_empty() {
-            self.authority.send_if_modified(|known| {
-                let is_news = *known != authority;
-                *known = authority;
-                is_news
-            });
-        }
+    /// A master says from which authority certificates are to be. A token stays until there is another authority.
+    pub(super) fn say_authority(&mut self, authority: String, token: &str) {
+        let token = token.parse().ok();
+        self.authority.send_if_modified(|known| {
+            let is_news =
+                !authority.is_empty() && (known.authority != authority || token.is_some());
+            if is_news {
+                *known = Announcement { authority, token };
+            }
+            is_news
+        });
     }
 
     /// What they say of it, now and from now on.
-    pub(crate) fn authority(&self) -> watch::Receiver<String> {
+    pub(crate) fn authority(&self) -> watch::Receiver<Announcement> {
         self.authority.subscribe()
     }
 }

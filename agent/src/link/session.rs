@@ -226,7 +226,7 @@ impl Session {
                 message = self.from_master.message() => match message {
                     Ok(Some(link::FromMaster { message: Some(from_master::Message::Masters(all)) })) => {
                         masters.say(all.addresses);
-                        masters.say_authority(all.authority);
+                        masters.say_authority(all.authority, &all.token);
                     }
                     Ok(Some(link::FromMaster { message: Some(from_master::Message::Fetch(request)) })) => {
                         if let Some(fetch_ahead) = &self.fetch_ahead {

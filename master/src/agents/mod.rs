@@ -13,6 +13,8 @@ pub(crate) mod outgoing;
 use std::future::ready;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
@@ -91,12 +93,20 @@ impl AgentLink for AgentLinkService {
         };
         let trust = self.api.masters.read_state(|registry| registry.trust());
         let trust = trust.map_err(|error| Status::unavailable(error.to_string()))?;
-        let cluster_updates = cluster_updates(self.api.masters.membership(), trust);
+        let is_registered = Arc::new(AtomicBool::new(false));
+        let cluster_updates =
+            cluster_updates(self.api.masters.membership(), trust, Arc::clone(&is_registered));
         let beside_core =
             stream::select(cluster_updates, ReceiverStream::new(values).map(|it| *it));
         let beside_core = stream::select(beside_core, routed_tasks.messages());
-        let outgoing_messages =
-            outgoing_messages(outgoing, grants, routed_tasks, beside_core, session.ended.clone());
+        let outgoing_messages = outgoing_messages(
+            outgoing,
+            grants,
+            routed_tasks,
+            is_registered,
+            beside_core,
+            session.ended.clone(),
+        );
         spawn(session.run(request.into_inner(), delivery).instrument(span));
         let hello = stream::iter([Ok(hello(self.allows_root))]);
         Ok(Response::new(Box::pin(hello.chain(outgoing_messages))))
@@ -104,13 +114,15 @@ impl AgentLink for AgentLinkService {
 }
 
 /// Current and future information about all masters: their addresses and their certificate
-/// authority.
+/// authority. An agent that isn't registered when that changes gets no token.
 fn cluster_updates(
     membership: watch::Receiver<Membership>,
     trust: watch::Receiver<Option<Arc<Trust>>>,
+    is_registered: Arc<AtomicBool>,
 ) -> impl Stream<Item = FromMaster> + Send + 'static {
     let trust = WatchStream::new(trust).filter_map(ready);
-    let authority = trust.map(|trust| outgoing::authority(&trust));
+    let authority =
+        trust.map(move |trust| outgoing::authority(&trust, is_registered.load(Relaxed)));
     stream::select(WatchStream::new(membership).map(outgoing::masters), authority)
 }
 
@@ -120,6 +132,7 @@ fn outgoing_messages(
     outgoing: OutgoingQueue<Box<AgentMessage>>,
     grants: Arc<LinkGrants>,
     routed_tasks: Arc<RoutedTasksFeed>,
+    is_registered: Arc<AtomicBool>,
     beside_core: impl Stream<Item = FromMaster> + Send + 'static,
     ended: CancellationToken,
 ) -> Pin<Box<dyn Stream<Item = Result<FromMaster, Status>> + Send>> {
@@ -127,6 +140,7 @@ fn outgoing_messages(
     let messages = ReceiverStream::new(outgoing.queue).map(move |message| {
         if let AgentMessage::Registered { agent, .. } = &*message {
             routed_tasks.register(agent);
+            is_registered.store(true, Relaxed);
         }
         outgoing::with_grants(*message, &grants)
     });

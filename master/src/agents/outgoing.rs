@@ -8,6 +8,7 @@ use meros_master_core::registry::Trust;
 use meros_master_secrets::LinkGrants;
 use meros_master_term::convert::kept;
 use meros_master_term::log::raft::Membership;
+use meros_master_term::trust::theft;
 use meros_proto::ids::FrameworkId;
 use meros_proto::link::{self, FromMaster, from_master};
 use meros_proto::resources::Role;
@@ -34,9 +35,11 @@ pub(crate) fn masters(membership: Membership) -> link::FromMaster {
 }
 
 /// The certificate authority.
-pub(crate) fn authority(trust: &Trust) -> link::FromMaster {
+pub(crate) fn authority(trust: &Trust, is_registered: bool) -> link::FromMaster {
     let authority = Digest::of(&trust.certificate).to_string();
-    let masters = link::Masters { authority, ..link::Masters::default() };
+    let token = is_registered.then(|| theft::token_for_agents(trust)).flatten();
+    let token = token.map(|it| it.to_string()).unwrap_or_default();
+    let masters = link::Masters { authority, token, ..link::Masters::default() };
     link::FromMaster { message: Some(from_master::Message::Masters(masters)) }
 }
 

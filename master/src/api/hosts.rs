@@ -21,7 +21,7 @@ use warp::reply::Response;
 
 use crate::api::Api;
 
-const UP: &str = "up";
+const UP: &str = Host::UP;
 /// A greater difference of clocks needs attention: schedules, tokens and logs go by them.
 const SKEW_MAX_SECS: u64 = 60;
 /// Renewals begin 30 days before a certificate's end, so they have failed for ten days by then.

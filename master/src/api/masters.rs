@@ -1,5 +1,5 @@
 //! Administration of the masters: `GET /masters`, and `POST` to `/masters/remove`,
-//! `/masters/promote`, `/masters/transfer`, `/masters/tokens`, `/masters/renew-ca`,
+//! `/masters/promote`, `/masters/transfer`, `/masters/tokens`, `/masters/renew-ca`, `/masters/shut-out`,
 //! `/masters/recovery-key` and `/masters/backup`. The routes of upgrades go on to [`upgrade`].
 
 use std::sync::Arc;
@@ -8,9 +8,11 @@ use std::time::Duration;
 use http::{HeaderValue, Method, StatusCode};
 use meros_access::not_authorized;
 use meros_api::masters::{
-    JoinTokens, Master, Masters, MemberOrder, RecoveryKeyOrder, RenewedAuthority, TokenOrder,
+    JoinTokens, Master, Masters, MemberOrder, RecoveryKeyOrder, RenewedAuthority, ShutOut,
+    TokenOrder,
 };
 use meros_master_backup as backup;
+use meros_master_core::registry::Theft;
 use meros_master_core::registry::ops::RecoveryKeySet;
 use meros_master_core::registry::{Rejected, Trust};
 use meros_master_core::{Answer, Input, TrustOrder};
@@ -21,6 +23,7 @@ use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_master_term::trust;
 use meros_plugin_api::authz::{Action, Object};
+use meros_proto::cluster_version::Gate;
 use meros_proto::error_code::ErrorCode;
 use meros_proto::raft::Change;
 use meros_proto::raft::change::Kind;
@@ -48,6 +51,9 @@ pub(crate) async fn answer(api: &Api, route: Route, mut request: Request) -> Res
         Ok(members) => members,
         Err(error) => return respond::text(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
     };
+    if route == Route::MastersShutOut {
+        return shut_out(api, &request).await.unwrap_or_else(Rejection::into_response);
+    }
     let is_read = matches!(route, Route::Masters | Route::MastersUpgrade);
     if (request.method == Method::POST) == is_read {
         let allowed = if is_read { "GET" } else { "POST" };
@@ -198,6 +204,33 @@ async fn renew_authority(api: &Api, request: &Request) -> Response {
     let until = current_trust(api).ok().and_then(|trust| Some(trust.former.as_ref()?.until));
     let renewed = RenewedAuthority { former_until: until.map(|until| until.to_string()) };
     json(request, serde_json::to_vec(&renewed).expect("texts are JSON"))
+}
+
+/// POST replaces the authority as stolen. Both methods answer how far that is.
+async fn shut_out(api: &Api, request: &Request) -> Result<Response, Rejection> {
+    let conflict = |why: String| Rejection::new(StatusCode::CONFLICT, why);
+    let version = api.objects.read(|it| it.table.cluster_version());
+    version.require(Gate::StolenAuthority).map_err(|why| conflict(why.to_string()))?;
+    let known = current_trust(api).map_err(conflict)?;
+    match request.method {
+        // A repeated request must not replace the new authority, too.
+        Method::POST if known.theft() != Some(Theft::Leaving) => {
+            let order = trust::theft::replacement(&known).map_err(conflict)?;
+            match api.ask(true, |reply| Input::OrderTrust { reply, order }).await {
+                Ok(Answer::Done) => {}
+                answer => return Ok(scheduler::respond_with(answer)),
+            }
+        }
+        Method::GET | Method::POST => {}
+        _ => return Err(Rejection::method("GET, POST", &request.method)),
+    }
+    let known = current_trust(api).map_err(conflict)?;
+    let (authority, is_complete) =
+        (trust::theft::current_authority(&known), known.theft() == Some(Theft::Left));
+    Ok(json(
+        request,
+        serde_json::to_vec(&ShutOut { authority, is_complete }).expect("texts are JSON"),
+    ))
 }
 
 fn current_trust(api: &Api) -> Result<Arc<Trust>, String> {

@@ -76,6 +76,7 @@ async fn answer_other(
         | Route::MastersRecoveryKey
         | Route::MastersRemove
         | Route::MastersRenewCa
+        | Route::MastersShutOut
         | Route::MastersTokens
         | Route::MastersTransfer
         | Route::MastersUpgrade => masters::answer(&api, route, request).await,

@@ -141,6 +141,7 @@ const ENDPOINTS: &[&str] = &[
     "/masters/recovery-key",
     "/masters/remove",
     "/masters/renew-ca",
+    "/masters/shut-out",
     "/masters/tokens",
     "/masters/transfer",
     "/masters/upgrade",

@@ -27,6 +27,15 @@ pub struct Host {
     pub tokens: Vec<String>,
 }
 
+impl Host {
+    /// The state of a host whose roles are all up.
+    pub const UP: &str = "up";
+
+    pub fn is_up(&self) -> bool {
+        self.state == Self::UP
+    }
+}
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

@@ -74,6 +74,17 @@ pub struct RenewedAuthority {
     pub former_until: Option<String>,
 }
 
+/// How far the cluster has left an authority that was stolen.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ShutOut {
+    /// The certificate of the current authority, in PEM.
+    pub authority: String,
+    /// The previous authority was stolen, and its certificates no longer work.
+    pub is_complete: bool,
+}
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

@@ -77,6 +77,7 @@ fn bodies_of_masters_are_as_described() {
     check::<masters::TokenOrder>("master", &request("post", "/masters/tokens"));
     check::<masters::JoinTokens>("master", &answer("post", "/masters/tokens"));
     check::<masters::RecoveryKeyOrder>("master", &request("post", "/masters/recovery-key"));
+    check::<masters::ShutOut>("master", &answer("post", "/masters/shut-out"));
     check::<masters::RenewedAuthority>("master", &answer("post", "/masters/renew-ca"));
     check::<masters::Upgrade>("master", &answer("get", "/masters/upgrade"));
     check::<hosts::Hosts>("master", &answer("get", "/hosts"));

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use futures_util::future::{BoxFuture, TryFutureExt, ok};
 use http::header::{HOST, HeaderValue, LOCATION, SERVER};
 use http::{HeaderMap, Request, Response, StatusCode};
@@ -38,6 +39,7 @@ use crate::tls::accept::{Opened, PlainException, Security, TLS_REQUIRED, open};
 use crate::tls::certificate::Certificate;
 use crate::tls::connect::SHARING_STREAMS;
 use crate::tls::framed::{self, FramedConnection};
+use crate::tls::shut_out::{self, Traffic};
 
 /// Timeout for the headers of a connection's first request. After that it may be idle for ever:
 /// Mesos's scheduler library takes the loss of its connection for calls as a disconnection.
@@ -305,6 +307,7 @@ async fn serve_accepted(
     let Ok(own) = stream.local_addr() else { return };
     let peer = connection.peer.ip().to_canonical();
     connection.is_local = peer.is_loopback() || peer == own.ip().to_canonical();
+    let mut shut_out = None;
     let (stream, transport) = match security {
         _ if is_plain_port => (Either::Left(stream), Transport::PlainPort(own.port())),
         None => (Either::Left(stream), Transport::Plain),
@@ -323,9 +326,16 @@ async fn serve_accepted(
                 ),
                 Ok(Ok(Opened::Tls(stream, certificate))) => {
                     let party = certificate.as_ref().map(Certificate::party);
+                    let watch = |traffic| {
+                        shut_out::watch(security.identities.clone(), certificate.clone(), traffic)
+                    };
                     if framed::is_framed(&stream) {
-                        return security.deliver(FramedConnection { party, stream }).await;
+                        let shut_out = watch(Traffic::Frames);
+                        return security
+                            .deliver(FramedConnection { party, stream, shut_out })
+                            .await;
                     }
+                    shut_out = Some(watch(Traffic::Http));
                     let certificate = certificate.map(Arc::new);
                     connection = Connection { party, certificate, is_tls: true, ..connection };
                     (Either::Right(stream), Transport::Tls)
@@ -335,7 +345,11 @@ async fn serve_accepted(
             }
         }
     };
-    serve_http(stream, transport, connection, service, shutdown).await;
+    tokio::select! {
+        biased;
+        Some(()) = OptionFuture::from(shut_out) => debug!("closed a connection with a certificate of a stolen authority"),
+        () = serve_http(stream, transport, connection, service, shutdown) => {}
+    }
 }
 
 /// Serves HTTP on a connection until it ends.

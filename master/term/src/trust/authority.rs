@@ -6,7 +6,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use meros_master_core::TrustOrder;
-use meros_master_core::registry::{FormerAuthority, JoinSecrets, REVOKED_FOR, Secret, Trust};
+use meros_master_core::registry::{
+    FormerAuthority, JoinSecrets, REVOKED_FOR, Secret, Theft, Trust,
+};
 use meros_runtime::tls::Party;
 use meros_runtime::tls::identity::{CLOCK_SKEW, Key, LIFETIME};
 use rcgen::{
@@ -46,13 +48,18 @@ pub fn create_authority() -> Trust {
 /// # Panics
 /// As [`create_authority`].
 pub fn replacement(trust: &Trust) -> Result<TrustOrder, String> {
+    let (certificate, key, bridge) = successor(trust)?;
+    Ok(TrustOrder::Renew { certificate, key, bridge, good_for: LIFETIME + CLOCK_SKEW })
+}
+
+/// The certificate, key and bridge of a new authority.
+pub(super) fn successor(trust: &Trust) -> Result<(Bytes, Secret, Bytes), String> {
     let (certificate, key, pair) = new_certificate();
     let former = Issuer::new(authority(), self::pair(&trust.key.0)?);
     let mut bridge = authority();
     bridge.use_authority_key_identifier_extension = true;
     let bridge = bridge.signed_by(&pair, &former).map_err(|error| error.to_string())?;
-    let bridge = bridge.der().to_vec().into();
-    Ok(TrustOrder::Renew { certificate, key, bridge, good_for: LIFETIME + CLOCK_SKEW })
+    Ok((certificate, key, bridge.der().to_vec().into()))
 }
 
 /// Creates an authority's certificate and key. The key is also returned in the form that signs.
@@ -63,11 +70,15 @@ fn new_certificate() -> (Bytes, Secret, KeyPair) {
     (certificate.der().to_vec().into(), Secret(key.as_pkcs8().to_vec().into()), pair)
 }
 
-/// The previous authority and its remaining time, unless all of its certificates have expired.
+/// The previous authority and its remaining time, unless all of its certificates have expired or it was left.
 pub(super) fn former(trust: &Trust) -> Option<(&FormerAuthority, Duration)> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let former = trust.former.as_ref()?;
-    let left = Duration::from_nanos(former.until.as_nanos()).saturating_sub(now);
+    let left = match former.theft {
+        None => Duration::from_nanos(former.until.as_nanos()).saturating_sub(now),
+        Some(Theft::Leaving) => Duration::MAX,
+        Some(Theft::Left) => Duration::ZERO,
+    };
     (!left.is_zero()).then_some((former, left))
 }
 

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use meros_master_core::registry::Trust;
+use meros_master_core::registry::{Theft, Trust};
 use meros_proto::ids::AgentId;
 use meros_proto::trust::enrolment_server::Enrolment;
 use meros_proto::trust::{EnrolRequest, Enrolled, PublicKey, RenewRequest};
@@ -26,6 +26,7 @@ use tracing::{info, warn};
 
 use super::authority::{certify, former};
 use super::join_tokens::{self, BadToken};
+use super::renewal::identity_authority;
 use crate::log::raft::{Node, Registry};
 
 /// More names than any host needs.
@@ -88,7 +89,8 @@ impl EnrolmentService {
     ) -> Result<Option<Certificate>, Status> {
         // Also the former authority after its time: the host may have been off since before its end.
         let former = trust.former.as_ref().map(|former| former.certificate.to_vec());
-        let authority = Authority { certificate: trust.certificate.to_vec(), bridge: None, former };
+        let authority =
+            Authority { certificate: trust.certificate.to_vec(), former, ..Authority::default() };
         let Ok(shown) = authority.verify_at_any_time(party, PROOF, point, proof) else {
             return Ok(None);
         };
@@ -97,21 +99,23 @@ impl EnrolmentService {
         Ok((!is_revoked).then_some(shown))
     }
 
+    /// `trust` is the one by which the request was checked, which may have been replaced since.
     fn certify(
         &self,
+        trust: &Trust,
         party: Party,
         point: &[u8],
         names: &[String],
-    ) -> Result<Response<Enrolled>, Status> {
-        let trust = self.trust()?;
-        let issued = certify(&trust, party, point, names).map_err(Status::invalid_argument)?;
-        Ok(Response::new(Enrolled {
+    ) -> Result<Enrolled, Status> {
+        let issued = certify(trust, party, point, names).map_err(Status::invalid_argument)?;
+        Ok(Enrolled {
             certificate: issued.certificate.into(),
             authority: trust.certificate.clone(),
             until: issued.until.as_secs(),
             masters: self.registry.membership().borrow().addresses.clone(),
-            bridge: former(&trust).map(|(former, _)| former.bridge.clone()).unwrap_or_default(),
-        }))
+            bridge: former(trust).map(|(former, _)| former.bridge.clone()).unwrap_or_default(),
+            is_known: false,
+        })
     }
 }
 
@@ -139,6 +143,9 @@ impl Enrolment for EnrolmentService {
             // A master signs its own certificates, so only a thief of its old key would ask here.
             let former = former.as_ref().filter(|_| is_local && party != Party::Master);
             let former = former.ok_or_else(|| refuse(why))?;
+            if trust.theft() == Some(Theft::Left) && identity_authority(&trust).disowns(former) {
+                return Err(refuse(why));
+            }
             // Revocations are forgotten in time, so the agent must still be a member.
             if party == Party::Agent
                 && !self.read(|it| it.state().holders().has(former.holder()))?
@@ -147,6 +154,7 @@ impl Enrolment for EnrolmentService {
             }
             names.retain(|name| former.has_name(name));
         }
+        let is_known = former.is_some();
         match party {
             Party::Agent => {
                 let holder = former
@@ -156,9 +164,9 @@ impl Enrolment for EnrolmentService {
             Party::Gateway => names.clear(),
             _ => names.retain(|name| certificate::is_server_name(name)),
         }
-        let certified = self.certify(party, &point, &names)?;
+        let certified = self.certify(&trust, party, &point, &names)?;
         info!(?peer, party = party.as_str(), "a host joined");
-        Ok(certified)
+        Ok(Response::new(Enrolled { is_known, ..certified }))
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<Enrolled>, Status> {
@@ -169,6 +177,12 @@ impl Enrolment for EnrolmentService {
             request.metadata().get(AFTER_AUTHORITY).filter(|_| shown.party() != Party::Agent);
         if let Some(old) = after.and_then(|it| it.to_str().ok()?.parse().ok()) {
             self.replaced(old).await?;
+        }
+        let trust = self.trust()?;
+        if identity_authority(&trust).disowns(&shown) {
+            return Err(Status::permission_denied(
+                "its certificate is of an authority that was stolen",
+            ));
         }
         let PublicKey { point, mut names } = checked(request.into_inner().key)?;
         if shown.party() == Party::Agent {
@@ -187,7 +201,7 @@ impl Enrolment for EnrolmentService {
         if shown.party() == Party::Agent {
             names.insert(0, holder_name(shown.holder()));
         }
-        self.certify(shown.party(), &point, &names)
+        self.certify(&trust, shown.party(), &point, &names).map(Response::new)
     }
 }
 

@@ -9,7 +9,8 @@
 //! The authority can be replaced without downtime. The old one also signs the new one's
 //! certificate, and that signature is sent along with certificates of the new one, so members that
 //! know only the old one still accept them. Masters trust both until the last certificate of the
-//! old one has expired. Connected agents get new certificates immediately.
+//! old one has expired. Connected agents get new certificates immediately. After a [`theft`] the old one is
+//! trusted only for seconds.
 //!
 //! A host joins with a token that identifies the authority by its digest, and receives a certificate that states
 //! its role, master or agent, independent of its address. From then on masters communicate with each other and with
@@ -32,6 +33,7 @@ mod renewal;
 mod revocation;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod theft;
 
 pub use authority::{create_authority, new_secrets, replacement};
 pub use enrolment::{EnrolmentService, NAMES_MAX};

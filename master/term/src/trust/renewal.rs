@@ -11,7 +11,7 @@ use meros_runtime::tls::enrol::until_due;
 use meros_runtime::tls::identity::{Authority, Identities, Identity, IdentityError, Key};
 use meros_runtime::tls::token::Digest;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::authority::{certify, former};
@@ -51,7 +51,10 @@ impl CertificateRenewer {
         let mut has_renewed = false;
         loop {
             let known = trust.borrow_and_update().clone();
-            if let (Some(trust), Some(identity)) = (&known, &*self.identity.borrow()) {
+            // A session can be resumed with any certificate, so not before the identity knows of a theft.
+            if let (Some(trust), Some(identity)) = (&known, &*self.identity.borrow())
+                && identity.authority().is_after_theft == trust.theft().is_some()
+            {
                 identity.share_sessions(&trust.key.0);
             }
             let identity = self.identity.borrow().clone();
@@ -84,7 +87,9 @@ impl CertificateRenewer {
                 Some(Ok(())) => has_renewed = true,
                 Some(Err(why)) => {
                     warn!(why, "could not renew this master's certificate");
-                    sleep(RETRY_DELAY).await;
+                    if let Ok(Err(_)) = timeout(RETRY_DELAY, trust.changed()).await {
+                        return;
+                    }
                 }
                 None => {}
             }
@@ -99,10 +104,13 @@ impl CertificateRenewer {
         let before = self.identity.borrow().clone();
         let before = before.iter().flat_map(|identity| identity.authorities());
         let identity = identity.map_err(|error| error.to_string())?.after(before);
-        identity.save(&self.path).map_err(|error| error.to_string())?;
-        info!("this master has a new certificate");
-        self.replace(identity);
-        Ok(())
+        let saved = identity.save(&self.path).map_err(|error| error.to_string());
+        // A full disk must not keep a thief in. The next start signs another one.
+        if saved.is_ok() || trust.theft().is_some() {
+            info!("this master has a new certificate");
+            self.replace(identity);
+        }
+        saved
     }
 }
 
@@ -122,5 +130,6 @@ pub(super) fn identity_authority(trust: &Trust) -> Authority {
         certificate: trust.certificate.to_vec(),
         bridge: former.map(|former| former.bridge.to_vec()),
         former: former.map(|former| former.certificate.to_vec()),
+        is_after_theft: trust.theft().is_some(),
     }
 }

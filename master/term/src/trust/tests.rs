@@ -182,7 +182,12 @@ fn renewed(trust: &Trust, good_for: Duration) -> Trust {
     let TrustOrder::Renew { certificate, key, bridge, .. } = order else { panic!("{order:?}") };
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("it is later");
     let until = Timestamp::default() + now + good_for;
-    let former = Some(FormerAuthority { certificate: trust.certificate.clone(), bridge, until });
+    let former = Some(FormerAuthority {
+        certificate: trust.certificate.clone(),
+        bridge,
+        until,
+        theft: None,
+    });
     Trust { certificate, key, secrets: trust.secrets.clone(), former }
 }
 
@@ -250,7 +255,7 @@ async fn a_framed_connection_delivers_all_frames_and_reports_its_end() {
     let (at, done) = port_with(security).await;
     let connector = MasterConnector::new(master().borrow().clone());
     let mut opened = connector.connect_framed(&at, SOON).await.expect("it is opened");
-    let FramedConnection { party, mut stream } = accepted.recv().await.expect("it comes");
+    let FramedConnection { party, mut stream, .. } = accepted.recv().await.expect("it comes");
     assert_eq!(party, Some(Party::Master));
     framed::write_frame(&mut opened, b"hello").await.expect("it is open");
     assert_eq!(framed::read_frame(&mut stream).await.expect("it is open"), b"hello");

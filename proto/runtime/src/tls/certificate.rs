@@ -45,6 +45,10 @@ impl Certificate {
         Some(Self { party, holder, der: der.clone().into_owned() })
     }
 
+    pub(super) fn der(&self) -> &CertificateDer<'static> {
+        &self.der
+    }
+
     pub fn party(&self) -> Party {
         self.party
     }

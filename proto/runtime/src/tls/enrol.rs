@@ -16,7 +16,7 @@ use tracing::warn;
 use super::Party;
 use super::connect::MasterConnector;
 use super::identity::{Authority, Identity, IdentityError, Key};
-use super::token::Invitation;
+use super::token::{Digest, Invitation};
 
 /// With this metadata a request for renewal waits until the authority with that digest is replaced.
 pub const AFTER_AUTHORITY: &str = "meros-after-authority";
@@ -25,8 +25,10 @@ pub const AFTER_AUTHORITY: &str = "meros-after-authority";
 pub const PROOF: &str = "enrolment";
 
 /// How long a request with [`AFTER_AUTHORITY`] waits at one master, which may be cut off from the others.
-const AUTHORITY_WAIT_MAX: Duration = Duration::from_secs(600);
+pub(super) const AUTHORITY_WAIT_MAX: Duration = Duration::from_secs(600);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a member that has a certificate tries to get another one with a token.
+pub(super) const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Certificates are renewed this long before they expire. If no master is reachable for longer,
 /// hosts have to join again.
@@ -61,14 +63,43 @@ pub async fn join(
         return Err(JoinError::OtherToken(party));
     }
     if let Some(identity) = load(path, party)? {
-        if !identity.authorities().any(|one| one == invitation.token.authority) {
-            return Err(JoinError::OtherCluster(folder_of(path)));
+        if identity.authorities().any(|one| one == invitation.token.authority) {
+            return Ok(identity);
         }
-        return Ok(identity);
+        let next = catch_up(&identity, invitation, names).await?;
+        let next = next.ok_or_else(|| JoinError::OtherCluster(folder_of(path)))?;
+        next.save(path)?;
+        return Ok(next);
     }
     let identity = enrol(party, invitation, names).await?;
     identity.save(path)?;
     Ok(identity)
+}
+
+/// Gets a certificate for a member that doesn't know the authority of `invitation`, because that was replaced while
+/// it was away. `None`: those masters don't know the member either, or don't answer.
+///
+/// # Errors
+/// The masters reject the token.
+pub async fn catch_up(
+    former: &Identity,
+    invitation: &Invitation,
+    names: &[String],
+) -> Result<Option<Identity>, JoinError> {
+    let (key, party) = (Key::new(), former.certificate().party());
+    let asking = ask_in_turn(
+        request(Some(former), party, &key, names),
+        invitation.token.authority,
+        invitation,
+    );
+    match timeout(REJOIN_TIMEOUT, asking).await.ok().transpose()? {
+        Some(enrolled) if enrolled.is_known => Ok(Some(
+            identity_of(key, enrolled)?
+                .after(former.authorities())
+                .after([invitation.token.authority]),
+        )),
+        _ => Ok(None),
+    }
 }
 
 /// Gets a certificate with an invitation. Tries the masters in turn while they are unreachable. `names` are
@@ -91,19 +122,33 @@ pub(super) async fn enrol_after(
     invitation: &Invitation,
     names: &[String],
 ) -> Result<Identity, JoinError> {
-    let (token, mut masters) = (&invitation.token, invitation.masters().cycle());
-    let (key, connector) = (Key::new(), MasterConnector::Joining(token.authority));
-    let request =
-        EnrolRequest { secret: token.secret.clone(), ..request(former, party, &key, names) };
+    let (key, named) = (Key::new(), invitation.token.authority);
+    // An authority that this host has left may have been stolen.
+    let has_left = |former: &&Identity| former.authorities().any(|it| it == named);
+    let trusted = former.filter(has_left).map_or(named, Identity::digest);
+    let enrolled = ask_in_turn(request(former, party, &key, names), trusted, invitation).await?;
+    // The token may name a previous authority.
+    Ok(identity_of(key, enrolled)?.after([named]))
+}
+
+/// Sends `request` with the token's secret, until a master of the `trusted` authority answers.
+async fn ask_in_turn(
+    request: EnrolRequest,
+    trusted: Digest,
+    invitation: &Invitation,
+) -> Result<Enrolled, JoinError> {
+    let (connector, mut masters) =
+        (MasterConnector::Joining(trusted), invitation.masters().cycle());
+    let request = EnrolRequest { secret: invitation.token.secret.clone(), ..request };
     let mut was_logged = false;
-    let enrolled = loop {
+    loop {
         let master = masters.next().unwrap_or_default();
         let why = match request_certificate(&connector, master, ANSWER_TIMEOUT, async |client| {
             client.enrol(request.clone()).await
         })
         .await
         {
-            Ok(enrolled) => break enrolled,
+            Ok(enrolled) => return Ok(enrolled),
             Err(EnrolError::Permanent(why)) => {
                 return Err(JoinError::Refused(master.to_owned(), why));
             }
@@ -114,12 +159,10 @@ pub(super) async fn enrol_after(
             was_logged = true;
         }
         sleep(RETRY_DELAY).await;
-    };
-    // The token may name a previous authority.
-    Ok(identity_of(key, enrolled)?.after([token.authority]))
+    }
 }
 
-/// Replaces a certificate that isn't valid any more without a token, which only a master on the same host does.
+/// Replaces a certificate that isn't valid any more, or whose authority has just been reported stolen, without a token, which only a master on the same host does.
 ///
 /// # Errors
 /// None of `masters` does: one line for the log.
@@ -143,7 +186,7 @@ pub(super) async fn enrol_beside_master(
     Err(why)
 }
 
-fn is_on_this_host(master: &str) -> bool {
+pub(super) fn is_on_this_host(master: &str) -> bool {
     master.parse().is_ok_and(|address: SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok())
 }
 
@@ -271,6 +314,6 @@ fn folder_of(path: &Path) -> String {
 fn identity_of(key: Key, enrolled: Enrolled) -> Result<Identity, IdentityError> {
     let Enrolled { certificate, authority, bridge, until, .. } = enrolled;
     let bridge = Some(bridge.to_vec()).filter(|bridge| !bridge.is_empty());
-    let authority = Authority { certificate: authority.to_vec(), bridge, former: None };
+    let authority = Authority { certificate: authority.to_vec(), bridge, ..Authority::default() };
     Identity::new(key, certificate.to_vec(), authority, Duration::from_secs(until))
 }

@@ -8,6 +8,7 @@
 use std::io::{self, IoSlice, Read as _, Write as _};
 use std::net::{self, Shutdown};
 
+use futures_util::future::BoxFuture;
 use rustls::{ClientConnection, ServerConnection, StreamOwned};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -28,6 +29,8 @@ pub struct FramedConnection {
     pub party: Option<Party>,
     /// For the handshake.
     pub stream: Box<server::TlsStream<TcpStream>>,
+    /// Completes when the other member is [shut out](super::shut_out). The receiver must close the connection then.
+    pub shut_out: BoxFuture<'static, ()>,
 }
 
 /// Whether a connection is framed, according to ALPN.

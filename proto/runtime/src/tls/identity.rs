@@ -83,6 +83,9 @@ pub struct Authority {
     pub bridge: Option<Vec<u8>>,
     /// The previous authority's certificate, as long as its members are trusted.
     pub former: Option<Vec<u8>>,
+    /// The previous authority was stolen, so its certificates [stop working](super::shut_out). Only masters set it.
+    /// It isn't stored in the file, since they have it from the registry.
+    pub is_after_theft: bool,
 }
 
 /// A certificate with its key and authority.
@@ -218,7 +221,7 @@ impl Identity {
             return Err(invalid());
         };
         let (bridge, former) = (certificates.next(), certificates.next());
-        let authority = Authority { certificate: authority, bridge, former };
+        let authority = Authority { certificate: authority, bridge, former, is_after_theft: false };
         let text = String::from_utf8_lossy(&text);
         let value_of = |what| text.lines().find_map(|line| line.strip_prefix(what));
         let until = value_of(UNTIL).and_then(|until| until.parse().ok()).ok_or_else(invalid)?;

@@ -9,9 +9,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info, warn};
 
 use super::Party;
-use super::enrol::{self, JoinError};
+use super::enrol::{self, AUTHORITY_WAIT_MAX, JoinError, REJOIN_TIMEOUT};
 use super::identity::{Identities, Identity};
-use super::token::Invitation;
+use super::token::{Invitation, JoinToken};
 use crate::backoff::Backoff;
 
 /// The pause after no master has renewed the certificate.
@@ -20,12 +20,19 @@ const RETRY_DELAY: Duration = Duration::from_secs(3_600);
 const LAPSED_PAUSES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
 /// How long a master may lag behind the others.
 const LAG_MAX: Duration = Duration::from_secs(10);
-/// How long a member that has a certificate tries to get another one with its token.
-const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A role as a member of its cluster. Without a certificate it speaks plain text. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Membership(Arc<Inner>);
+
+/// What the masters have told an agent of their authority.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Announcement {
+    /// As tokens name it. Empty: they have named none.
+    pub authority: String,
+    /// Set if the previous authority was stolen. Its certificates can't be renewed then.
+    pub token: Option<JoinToken>,
+}
 
 #[derive(Debug)]
 struct Inner {
@@ -102,8 +109,11 @@ impl Membership {
     /// # Errors
     /// One line for the log.
     pub async fn rejoin(&self) -> Result<(), String> {
+        self.rejoin_with(self.0.invitation.as_ref().ok_or("there is no token in --join")?).await
+    }
+
+    async fn rejoin_with(&self, invitation: &Invitation) -> Result<(), String> {
         let names = self.0.names.lock().await;
-        let invitation = self.0.invitation.as_ref().ok_or("there is no token in --join")?;
         let former = self.identity();
         let enrolling = enrol::enrol_after(former.as_deref(), self.0.party, invitation, &names);
         let enrolled = timeout(REJOIN_TIMEOUT, enrolling).await.map_err(|_| "no master answers")?;
@@ -115,7 +125,7 @@ impl Membership {
     pub async fn keep(
         &self,
         masters: impl Fn() -> Vec<String>,
-        authority: watch::Receiver<String>,
+        authority: watch::Receiver<Announcement>,
     ) {
         let naming = async {
             loop {
@@ -135,12 +145,12 @@ impl Membership {
     async fn keep_renewing(
         &self,
         masters: impl Fn() -> Vec<String>,
-        mut authority: watch::Receiver<String>,
+        mut authority: watch::Receiver<Announcement>,
     ) {
         let mut identities = self.identities();
         while let Some(identity) = { identities.borrow_and_update().clone() } {
-            let is_old = |identity: &Identity, authority: &watch::Receiver<String>| {
-                let wanted = authority.borrow();
+            let is_old = |identity: &Identity, authority: &watch::Receiver<Announcement>| {
+                let wanted = &authority.borrow().authority;
                 !wanted.is_empty() && *wanted != identity.digest().to_string()
             };
             if !is_old(&identity, &authority) {
@@ -150,11 +160,18 @@ impl Membership {
                     Ok(()) = identities.changed() => continue,
                 }
             }
-            if identity.time_left().is_none() {
+            let token =
+                authority.borrow().token.clone().filter(|it| it.authority != identity.digest());
+            if let Some(token) = token {
+                self.leave_stolen_authority(token, &masters()).await;
+            } else if identity.time_left().is_none() {
                 self.recover(&masters).await;
             } else if let Err(why) = self.renew(&masters()).await {
                 warn!(why, "could not renew the certificate; trying until it works");
-                let _ = timeout(RETRY_DELAY, identities.changed()).await;
+                tokio::select! {
+                    _ = timeout(RETRY_DELAY, identities.changed()) => {}
+                    Ok(()) = authority.changed() => {}
+                }
             } else if self.identity().is_some_and(|it| is_old(&it, &authority)) {
                 // The master that was asked doesn't know of it yet.
                 sleep(LAG_MAX).await;
@@ -167,19 +184,46 @@ impl Membership {
     pub async fn keep_asking(&self, masters: impl Fn() -> Vec<String>) {
         let following = async {
             for turn in 0_usize.. {
-                let (Some(identity), masters) = (self.identity(), masters()) else { return };
+                let (Some(identity), mut masters) = (self.identity(), masters()) else { return };
+                // After a theft only a master on this host gives it a certificate.
+                if masters.iter().any(|it| enrol::is_on_this_host(it)) {
+                    masters.retain(|it| enrol::is_on_this_host(it));
+                }
                 let next = Instant::now() + LAG_MAX;
-                let names = owned_names(&identity, &self.0.names.lock().await);
-                if let Some(master) = masters.get(turn % masters.len().max(1)) {
-                    let renewed = enrol::renew_with_next_authority(&identity, &names, master).await;
-                    if let Err(why) = renewed.and_then(|renewed| self.replace(renewed)) {
-                        debug!(master, why, "no certificate of a new authority");
-                    }
+                if let Some(master) = masters.get(turn % masters.len().max(1))
+                    && let Err(why) = self.await_next_authority(&identity, master).await
+                {
+                    debug!(master, why, "no certificate of a new authority");
                 }
                 sleep_until(next).await;
             }
         };
-        tokio::join!(following, self.keep(&masters, watch::channel(String::new()).1));
+        tokio::join!(following, self.keep(&masters, watch::channel(Announcement::default()).1));
+    }
+
+    async fn await_next_authority(&self, identity: &Identity, master: &str) -> Result<(), String> {
+        let (names, began) = (owned_names(identity, &self.0.names.lock().await), Instant::now());
+        let why = match enrol::renew_with_next_authority(identity, &names, master).await {
+            Ok(renewed) => return self.replace(renewed),
+            Err(why) if began.elapsed() >= AUTHORITY_WAIT_MAX => return Err(why),
+            Err(why) => why,
+        };
+        // A master ends the request if the authority was stolen.
+        match enrol::enrol_beside_master(identity, &names, &[master.to_owned()]).await {
+            Ok(next) if next.digest() != identity.digest() => self.replace(next),
+            _ => Err(why),
+        }
+    }
+
+    /// Gets a certificate of the token's authority, or pauses after a failure.
+    async fn leave_stolen_authority(&self, token: JoinToken, masters: &[String]) {
+        let invitation = Invitation { token, master: masters.join(",") };
+        if let Err(why) = self.rejoin_with(&invitation).await {
+            warn!(why, "the authority was stolen, and this host has no new certificate yet");
+            sleep(LAG_MAX).await;
+        } else if self.add_names(masters).await.is_err() {
+            self.0.unnamed.notify_one();
+        }
     }
 
     /// Returns when the certificate is valid again: it was replaced, or the clock was corrected.

@@ -18,6 +18,7 @@ pub mod framed;
 pub mod identity;
 pub mod membership;
 pub mod public;
+pub mod shut_out;
 pub mod signed;
 pub mod supplied;
 pub mod token;

@@ -7,6 +7,7 @@
 use ring::rand::SystemRandom;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use webpki::ring::ECDSA_P256_SHA256;
 use webpki::{EndEntityCert, Error, KeyUsage};
 
 use super::Party;
@@ -44,7 +45,9 @@ impl Identity {
         blob: &[u8],
     ) -> Result<(), InvalidSignature> {
         let signature = Signature::parse(blob)?;
-        signature.signer(signer)?;
+        if self.authority().disowns(&signature.signer(signer)?) {
+            return Err(InvalidSignature);
+        }
         let verified = signature.verify(&self.roots, UnixTime::now(), &signed(purpose, message));
         verified.map_err(|_| InvalidSignature)
     }
@@ -63,16 +66,17 @@ impl Authority {
         blob: &[u8],
     ) -> Result<Certificate, InvalidSignature> {
         let (signature, message) = (Signature::parse(blob)?, signed(purpose, message));
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(self.roots().map(|root| root.clone().into()));
-        let verified = match signature.verify(&roots, UnixTime::now(), &message) {
-            Err(
-                Error::CertExpired { not_after: time, .. }
-                | Error::CertNotValidYet { not_before: time, .. },
-            ) => signature.verify(&roots, time, &message),
-            verified => verified,
-        };
+        let roots = root_store(self.roots());
+        let verified = at_any_time(|time| signature.verify(&roots, time, &message));
         verified.map_err(|_| InvalidSignature).and_then(|()| signature.signer(signer))
+    }
+
+    /// Whether the previous authority was stolen, and this one hasn't signed `certificate`.
+    pub fn disowns(&self, certificate: &Certificate) -> bool {
+        self.is_after_theft && {
+            let roots = root_store([&self.certificate].into_iter());
+            at_any_time(|time| verify_chain(certificate.der(), &[], &roots, time)).is_err()
+        }
     }
 }
 
@@ -97,20 +101,39 @@ impl<'a> Signature<'a> {
     }
 
     fn verify(&self, roots: &RootCertStore, time: UnixTime, message: &[u8]) -> Result<(), Error> {
-        let (algorithm, usage) = (webpki::ring::ECDSA_P256_SHA256, KeyUsage::client_auth());
+        verify_chain(&self.certificate, self.bridge.as_slice(), roots, time)?;
         let certificate = EndEntityCert::try_from(&self.certificate)?;
-        let issuers = self.bridge.as_slice();
-        certificate.verify_for_usage(
-            &[algorithm],
-            &roots.roots,
-            issuers,
-            time,
-            usage,
-            None,
-            None,
-        )?;
-        certificate.verify_signature(algorithm, message, self.value)
+        certificate.verify_signature(ECDSA_P256_SHA256, message, self.value)
     }
+}
+
+fn verify_chain(
+    certificate: &CertificateDer<'_>,
+    issuers: &[CertificateDer<'_>],
+    roots: &RootCertStore,
+    time: UnixTime,
+) -> Result<(), Error> {
+    let (certificate, usage) = (EndEntityCert::try_from(certificate)?, KeyUsage::client_auth());
+    certificate
+        .verify_for_usage(&[ECDSA_P256_SHA256], &roots.roots, issuers, time, usage, None, None)
+        .map(drop)
+}
+
+/// Verifies now, or else at a time at which the certificate is valid.
+fn at_any_time(verify: impl Fn(UnixTime) -> Result<(), Error>) -> Result<(), Error> {
+    match verify(UnixTime::now()) {
+        Err(
+            Error::CertExpired { not_after: time, .. }
+            | Error::CertNotValidYet { not_before: time, .. },
+        ) => verify(time),
+        verified => verified,
+    }
+}
+
+fn root_store<'a>(authorities: impl Iterator<Item = &'a Vec<u8>>) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(authorities.map(|root| root.clone().into()));
+    roots
 }
 
 /// The prefix keeps these signatures apart from those of TLS handshakes.

@@ -199,7 +199,7 @@ impl RaftService {
     }
 
     async fn receive_from(&self, connection: FramedConnection) -> io::Result<()> {
-        let FramedConnection { party, mut stream } = connection;
+        let FramedConnection { party, mut stream, shut_out } = connection;
         if party != Some(Party::Master) {
             return Err(io::Error::other(NOT_A_MASTER));
         }
@@ -226,7 +226,7 @@ impl RaftService {
             }
         })?;
         tokio::select! {
-            () = self.stopping.cancelled() => {
+            _ = self.stopping.run_until_cancelled(shut_out) => {
                 // The thread may have ended by itself.
                 let _ = socket.shutdown(Shutdown::Both);
                 let _ = ended.await;
