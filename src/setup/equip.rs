@@ -34,7 +34,8 @@ pub(super) async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
             && Mark::Moved.is_set()
             && name.is_some_and(|it| !identity.certificate().has_name(&it))
     };
-    if !is_invited || host::identity(role)?.as_ref().is_none_or(lacks_name) {
+    let is_unfit = |identity: &Identity| lacks_name(identity) || host::is_shut_out(identity);
+    if !is_invited || host::identity(role)?.as_ref().is_none_or(is_unfit) {
         let tokens = admin.join_tokens().await?;
         let invitation = if role == Role::Agent { tokens.agent } else { tokens.master };
         let invitation =
@@ -98,6 +99,7 @@ pub(super) async fn check(role: Role, admin: Option<&Admin>) -> Result<(), Failu
         identity.time_left().is_some(),
         "its certificate isn't valid at this host's time: check `date`, and take a new token from `meros join-token`",
     )?;
+    require(!host::is_shut_out(&identity), "its certificate is of an authority that was replaced")?;
     let address = settings.local_address(role);
     TcpStream::connect(address)
         .await

@@ -15,8 +15,7 @@ use super::{contexts, users};
 /// Does nothing if it has a valid certificate and knows the masters.
 pub(super) async fn equip(admin: &Admin) -> Result<(), Failure> {
     let (file, user) = (host::identity_file(Role::Gateway)?, users::of_role(Role::Gateway)?);
-    let is_certified =
-        matches!(host::identity(Role::Gateway), Ok(Some(it)) if it.time_left().is_some());
+    let is_certified = matches!(host::identity(Role::Gateway), Ok(Some(it)) if it.time_left().is_some() && !host::is_shut_out(&it));
     if !is_certified || host::own_settings(Role::Gateway)?.get("MASTER").is_none() {
         let invitation = admin.join_tokens().await?.master.parse::<Invitation>();
         let invitation = invitation.map_err(at("a join token"))?;

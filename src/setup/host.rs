@@ -234,6 +234,13 @@ pub(super) fn identity(role: Role) -> Result<Option<Identity>, Failure> {
     Identity::load(&identity_file(role)?).map_err(|error| Failure::new(error.to_string()))
 }
 
+/// Whether this host's master has left the authority of another role's `identity`, and no longer trusts it.
+pub(super) fn is_shut_out(identity: &Identity) -> bool {
+    let Ok(Some(master)) = self::identity(Role::Master) else { return false };
+    let is_earlier = master.authorities().skip(1).any(|it| it == identity.digest());
+    is_earlier && master.authority().former.as_ref() != Some(&identity.authority().certificate)
+}
+
 /// What the agent has, whether it runs or not.
 pub(super) fn inventory() -> Result<Inventory, Failure> {
     let work_dir = settings(Role::Agent)?.work_dir(Role::Agent);

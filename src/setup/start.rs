@@ -234,13 +234,15 @@ impl Start<'_> {
         // The gateway's user must not choose the authority that this command trusts.
         for role in Role::ALL.into_iter().filter(|it| *it != Role::Gateway) {
             let Some(identity) = host::identity(role)? else { continue };
-            if !identity.authorities().any(|it| it == invitation.token.authority) {
-                return Err(Failure::new(format!(
-                    "{role} of this host belongs to another cluster"
-                ))
-                .hint("`meros leave` removes it from that one"));
+            if identity.authorities().any(|it| it == invitation.token.authority) {
+                certified = Some(identity);
+                continue;
             }
-            certified = Some(identity);
+            let next = enrol::catch_up(&identity, invitation, &[]).await.map_err(refused_token)?;
+            certified = Some(next.ok_or_else(|| {
+                Failure::new(format!("{role} of this host belongs to another cluster, or no server of the token answers"))
+                    .hint("`meros leave` removes it from its cluster")
+            })?);
         }
         let identity = match certified {
             Some(identity) => identity,
@@ -256,10 +258,7 @@ impl Start<'_> {
             Some(failure) = wrong_clock(invitation) => return Err(failure),
         };
         match enrolled {
-            Ok(enrolled) => enrolled.map_err(|error| {
-                Failure::new(error.to_string())
-                    .hint("`meros join-token` on a server prints valid commands")
-            }),
+            Ok(enrolled) => enrolled.map_err(refused_token),
             Err(_) => Err(Failure::new(format!(
                 "no server of the token's cluster answers at {}",
                 invitation.master
@@ -487,6 +486,10 @@ fn restore((file, key_file): Backup<'_>, work_dir: &Path) -> Result<(), Failure>
     host::write(&record, &digest, 0o600)?;
     users::give_tree(work_dir, &users::service_user()?).map_err(at(work_dir))?;
     Mark::Ready.clear()
+}
+
+fn refused_token(error: enrol::JoinError) -> Failure {
+    Failure::new(error.to_string()).hint("`meros join-token` on a server prints valid commands")
 }
 
 /// Whether a server's certificate isn't valid at this host's time, which no further try changes.

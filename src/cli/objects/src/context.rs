@@ -175,6 +175,33 @@ pub(crate) fn store(name: &str, context: Context, as_current: bool) -> Result<()
     all.write().map_err(|error| in_file(&error))
 }
 
+/// Gives the contexts that have one of `masters` a new `authority`, and takes the `removed` masters out of them.
+/// Masters are `HOST:PORT`. Returns the names of those contexts.
+pub fn replace_authority(
+    masters: &[String],
+    removed: &[String],
+    authority: &str,
+) -> Result<Vec<String>, Failure> {
+    let (mut all, mut names) = (Contexts::read()?, Vec::new());
+    let is_among = |address: &str, known: &[String]| {
+        let address = address.trim().trim_start_matches("https://").trim_end_matches('/');
+        known
+            .iter()
+            .any(|it| it == address || it.rsplit_once(':').is_some_and(|it| it.0 == address))
+    };
+    for (name, context) in all.contexts.iter_mut().filter(|it| it.1.certificates.is_some()) {
+        let kept = Vec::from_iter(context.master.split(',').filter(|it| !is_among(it, removed)));
+        if kept.iter().any(|it| is_among(it, masters)) {
+            (context.master, context.certificates) = (kept.join(","), Some(authority.to_owned()));
+            names.push(name.clone());
+        }
+    }
+    if !names.is_empty() {
+        all.write().map_err(|error| in_file(&error))?;
+    }
+    Ok(names)
+}
+
 pub fn names() -> Vec<String> {
     Contexts::read().unwrap_or_default().contexts.into_keys().collect()
 }

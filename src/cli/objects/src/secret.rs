@@ -106,7 +106,7 @@ fn name_in(place: &Place, given: &str) -> String {
 pub async fn run_secret(order: SecretOrder) -> Result<(), Failure> {
     match order {
         SecretOrder::Shared(order) => run(Secret::KIND, order).await,
-        SecretOrder::RotateKey { cluster } => rotate_key(&cluster).await,
+        SecretOrder::RotateKey { cluster } => rotate_key(&cluster.master).await,
     }
 }
 
@@ -196,8 +196,8 @@ fn read_value(file: Option<&Path>) -> Result<Vec<u8>, Failure> {
     }
 }
 
-async fn rotate_key(cluster: &Cluster) -> Result<(), Failure> {
-    let keyrings = Objects::new(&cluster.master, Keyring::KIND, None);
+pub async fn rotate_key(master: &str) -> Result<(), Failure> {
+    let keyrings = Objects::new(master, Keyring::KIND, None);
     let old = keyrings.all().await?.pop().unwrap_or_default();
     let generation = old.spec::<Keyring>().unwrap_or_default().generation + 1;
     let body = json!({"version": old.version, "spec": Keyring { generation }});

@@ -21,7 +21,7 @@ use meros_sdk::http::{Method, StatusCode};
 use meros_web::attention::Problem;
 use serde_json::json;
 
-use super::{agent, masters};
+use super::{agent, masters, theft};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {
@@ -50,6 +50,9 @@ pub(crate) struct Removal {
     /// First move its tasks and named volumes to other hosts
     #[arg(long)]
     drain: bool,
+    /// Somebody else has its disk: also replace the cluster's authority, join tokens and key of secrets
+    #[arg(long, conflicts_with = "drain")]
+    stolen: bool,
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
@@ -79,7 +82,7 @@ pub(crate) async fn problems(master: &Api) -> Vec<Problem> {
         .collect()
 }
 
-async fn read(master: &Api) -> Result<Vec<Host>, Failure> {
+pub(super) async fn read(master: &Api) -> Result<Vec<Host>, Failure> {
     match master.get::<Hosts>("/hosts").await {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
             Err(Failure::new("the leading master runs a release before 0.4.0")
@@ -123,15 +126,13 @@ async fn list(quiet: Quiet, listing: &Listing) -> Result<(), Failure> {
 }
 
 /// All checks come before the first removal. The host stays listed until its last part is gone, so this can be repeated.
-async fn remove(Removal { host, drain, confirmation, cluster }: Removal) -> Result<(), Failure> {
+async fn remove(
+    Removal { host, drain, stolen, confirmation, cluster }: Removal,
+) -> Result<(), Failure> {
     let master = Api::master(&cluster.master);
-    let host = names::find_to_change(
-        ("host", "host list"),
-        &host,
-        read(&master).await?,
-        names_of,
-        confirmation,
-    )?;
+    let known = read(&master).await?;
+    let host =
+        names::find_to_change(("host", "host list"), &host, known.clone(), names_of, confirmation)?;
     let all: Masters = master.get("/masters").await?;
     let (own, others): (Vec<_>, Vec<_>) =
         all.masters.iter().partition(|it| host.masters.contains(&it.id));
@@ -152,6 +153,9 @@ async fn remove(Removal { host, drain, confirmation, cluster }: Removal) -> Resu
         }
         agent::confirm_removal(&master, agent, "--drain", confirmation).await?;
     }
+    if stolen {
+        theft::prepare(&master, &host.tokens).await?;
+    }
 
     for agent in &agents {
         master.operator_call("mark_agent_gone", naming(agent)).await?;
@@ -159,7 +163,7 @@ async fn remove(Removal { host, drain, confirmation, cluster }: Removal) -> Resu
     }
     // This command may have been given only the master that it removes.
     let master = if own.is_empty() { master } else { api_of(&others, &master) };
-    for own in own {
+    for own in &own {
         masters::remove(&master, own, &all).await?;
         outln!("master {} is removed", own.address);
     }
@@ -167,6 +171,13 @@ async fn remove(Removal { host, drain, confirmation, cluster }: Removal) -> Resu
     for token in host.tokens.iter().rev() {
         master.call(Method::DELETE, &format!("/objects/tokens/{token}?force=true"), None).await?;
         outln!("token {token} is revoked");
+    }
+    if stolen {
+        let removed = Vec::from_iter(own.iter().map(|it| it.address.clone()));
+        let done = theft::shut_out(&master, &known, &removed).await;
+        return done.map_err(|it| {
+            it.or_hint("the host is removed; `meros master renew-ca --stolen` does the rest")
+        });
     }
     outln!(
         "host {} is removed; if it runs again, `meros leave --force` there deletes its data",

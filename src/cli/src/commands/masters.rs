@@ -17,6 +17,8 @@ use meros_objects::kinds::pause::Pause;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
+use super::{host, theft};
+
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -46,6 +48,9 @@ pub(crate) enum Order {
     },
     /// Replace the certificate authority. Masters and agents renew their certificates automatically
     RenewCa {
+        /// Make the old authority's certificates stop working, after a stolen server was removed or a backup was lost
+        #[arg(long)]
+        stolen: bool,
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -81,7 +86,12 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Tokens { change, ttl, cluster, format } => {
             return tokens(change, ttl, &cluster, format).await;
         }
-        Order::RenewCa { cluster } => return renew_authority(&cluster).await,
+        Order::RenewCa { stolen: false, cluster } => return renew_authority(&cluster).await,
+        Order::RenewCa { stolen: true, cluster } => {
+            let master = Api::master(&cluster.master);
+            theft::prepare(&master, &[]).await?;
+            return theft::shut_out(&master, &host::read(&master).await?, &[]).await;
+        }
         Order::Resume { cluster } => return resume(&cluster).await,
     };
     let Which { which, confirmation, cluster } = which;

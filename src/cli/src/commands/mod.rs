@@ -13,6 +13,7 @@ pub(crate) mod masters;
 pub(crate) mod plugin;
 pub(crate) mod roles;
 pub(crate) mod status;
+mod theft;
 pub(crate) mod upgrade;
 pub(crate) mod version;
 pub(crate) mod weights;

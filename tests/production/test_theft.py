@@ -1,0 +1,114 @@
+"""A server whose disk somebody else has."""
+
+from __future__ import annotations
+
+import sys
+import time
+
+from cluster import MEROS, SETUP, long_test, wait_for, wait_until_ready
+from test_hosts import OPTIONS, WithDatabase
+from test_moves import hosts, reboot, wait_until_up
+from test_setup import eventually, meros, tasks
+
+SERVER_ROLES = 5
+# Asks for /health with a member's certificate: on one connection, and on each of its own.
+THIEF = """
+import http.client, ssl, sys, time
+context = ssl._create_unverified_context()
+context.load_cert_chain(sys.argv[1])
+connections = {name: http.client.HTTPSConnection(sys.argv[2], 5050, context=context) for name in ("open", "new")}
+while connections:
+    for name, connection in list(connections.items()):
+        try:
+            connection.request("GET", "/health")
+            connection.getresponse().read()
+            print(name, "works", flush=True)
+            if name == "new":
+                connection.close()
+        except (OSError, http.client.HTTPException):
+            print(name, "is closed", flush=True)
+            del connections[name]
+    time.sleep(0.5)
+"""
+
+
+def authorities(host):
+    """A digest of the authorities that each of its roles trusts."""
+    return host.run("find /var/lib/meros* -name authority.pem -exec md5sum {} + | cut -c 1-32").split()
+
+
+class Theft(WithDatabase):
+    def join_agent(self, name, number):
+        host = self.lan.add(name, number)
+        host.enable(SETUP, f"{MEROS} join {meros(self.one, 'join-token agent').strip()} {OPTIONS}")
+        wait_until_ready(host)
+        return host
+
+    def test_a_stolen_leader_that_still_runs_is_shut_out_and_an_absent_agent_joins_again(self):
+        with self.logs_on_failure():
+            one, two, stolen = self.three_servers()
+            absent = self.join_agent("host-4", 4)
+            self.start_database(one, absent)
+            one.run(f"echo hunter2 | {MEROS} secret create password -")
+            others = f"--constraint node.hostname!={stolen.address} --constraint node.hostname!={absent.address}"
+            meros(one, f"app run --name web --replicas 2 --monitor 0s {others} --secret password busybox sleep 99999")
+            web, agent_id = tasks(one, "web"), hosts(one)[absent.address]["agents"]
+            self.let_lead(stolen)
+            wait_until_up(one, one, two, stolen, absent)
+            absent.switch_off()
+
+            stolen.run(f"cp -r /var/lib/meros/master /root/disk; cat > /root/thief.py <<'END'{THIEF}END")
+            as_thief = f"token list --identity /root/disk/identity.pem --master https://{two.address}:5050"
+            self.assertIn("marathon-", meros(stolen, as_thief))
+            stolen.start("thief", f"{sys.executable} /root/thief.py /root/disk/identity.pem {two.address}")
+            wait_for("the thief's connections", lambda: "new works" in stolen.log("thief"))
+            self.assert_refused(one, f"host remove {one.address} --stolen --yes", "which is on the stolen server")
+            self.assertNotIn("closed", stolen.log("thief"))
+
+            began = time.monotonic()
+            output = meros(one, f"host remove {stolen.address} --stolen --yes")
+            print(f"shut out after {time.monotonic() - began:.1f} s ", end="", file=sys.stderr)
+            for line in ("Change the secret default/password", f"{absent.address} is away", "encrypted with key 2"):
+                self.assertIn(line, output)
+            self.assertEqual(output.count("is away"), 1, output)
+            [new] = set(authorities(one) + authorities(two))
+            self.assertEqual(len(authorities(two)), SERVER_ROLES)
+            self.assertNotIn(new, authorities(stolen))
+            self.assertEqual(stolen.log("thief").count("is closed"), 2)
+            # The new authority's certificate is public.
+            stolen.run(f"echo '{one.run('cat /var/lib/meros/master/authority.pem')}' > /root/disk/authority.pem")
+            self.assert_refused(stolen, as_thief, "credential")
+            self.assert_refused(self.lan.add("host-5", 5), f"join {self.token} --foreground --timeout 3s", "token")
+
+            self.assertEqual(tasks(one, "web"), web)
+            self.assertEqual(meros(one, "exec web -- cat /run/secrets/password").strip(), "hunter2")
+            meros(one, "job run --image busybox -- true")
+            eventually(one, f"{MEROS} gateway list | grep -c 10.0.0.[12] | grep 2")
+
+            absent.switch_on()
+            wait_for("the refusal", lambda: "can't register with the master" in absent.log(SETUP))
+            meros(absent, "join " + meros(one, "join-token agent").strip())
+            wait_until_up(one, one, two, absent)
+            self.assertEqual(hosts(one)[absent.address]["agents"], agent_id)
+            self.assert_database_returns(one)
+
+    @long_test
+    def test_a_server_that_was_off_joins_again_and_all_outlast_a_reboot_and_a_renewal(self):
+        with self.logs_on_failure():
+            one, two, three = self.three_servers()
+            self.start_database(one, three)
+            agents = wait_until_up(one, one, two, three)
+            three.switch_off()
+            eventually(one, f"{MEROS} hosts | grep '{three.address} .*silent'")
+            self.assertIn(f"{three.address} is away", meros(one, "master renew-ca --stolen"))
+            three.switch_on()
+            wait_for("the refusal", lambda: "can't register with the master" in three.log(SETUP))
+            meros(three, "join " + meros(one, "join-token server").strip())
+            self.assertEqual(wait_until_up(one, one, two, three), agents)
+            self.assertEqual(len(set(authorities(one) + authorities(three))), 1)
+
+            meros(two, "init")
+            reboot(one, two, three)
+            self.assertEqual(wait_until_up(two, one, two, three), agents)
+            meros(two, "master renew-ca")
+            self.assert_database_returns(two)
