@@ -230,7 +230,7 @@ impl Start<'_> {
 
     /// A host without a certificate tries the token, so that a wrong one leaves nothing behind.
     async fn check_invitation(&self, invitation: &Invitation) -> Result<(), Failure> {
-        let mut certified = None;
+        let mut certified: Option<Identity> = None;
         // The gateway's user must not choose the authority that this command trusts.
         for role in Role::ALL.into_iter().filter(|it| *it != Role::Gateway) {
             let Some(identity) = host::identity(role)? else { continue };
@@ -238,11 +238,20 @@ impl Start<'_> {
                 certified = Some(identity);
                 continue;
             }
+            // The roles beside a master get their tokens from it.
+            if certified.iter().flat_map(Identity::authorities).any(|it| it == identity.digest()) {
+                continue;
+            }
             let next = enrol::catch_up(&identity, invitation, &[]).await.map_err(refused_token)?;
-            certified = Some(next.ok_or_else(|| {
+            let next = next.ok_or_else(|| {
                 Failure::new(format!("{role} of this host belongs to another cluster, or no server of the token answers"))
                     .hint("`meros leave` removes it from its cluster")
-            })?);
+            })?;
+            // The other roles have the token in their settings. A master that has joined has none.
+            if role == Role::Master {
+                replace_masters_identity(&next)?;
+            }
+            certified = Some(next);
         }
         let identity = match certified {
             Some(identity) => identity,
@@ -486,6 +495,14 @@ fn restore((file, key_file): Backup<'_>, work_dir: &Path) -> Result<(), Failure>
     host::write(&record, &digest, 0o600)?;
     users::give_tree(work_dir, &users::service_user()?).map_err(at(work_dir))?;
     Mark::Ready.clear()
+}
+
+fn replace_masters_identity(identity: &Identity) -> Result<(), Failure> {
+    let file = host::identity_file(Role::Master)?;
+    Mark::Restart(Role::Master).set()?;
+    identity.save(&file).map_err(|error| Failure::new(error.to_string()))?;
+    let (user, files) = (users::service_user()?, [file.with_file_name(contexts::AUTHORITY), file]);
+    files.iter().try_for_each(|it| users::give_tree(it, &user).map_err(at(it)))
 }
 
 fn refused_token(error: enrol::JoinError) -> Failure {

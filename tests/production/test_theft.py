@@ -34,7 +34,7 @@ while connections:
 
 def authorities(host):
     """A digest of the authorities that each of its roles trusts."""
-    return host.run("find /var/lib/meros* -name authority.pem -exec md5sum {} + | cut -c 1-32").split()
+    return host.run("md5sum /var/lib/meros/*/authority.pem | cut -c 1-32").split()
 
 
 class Theft(WithDatabase):
@@ -57,10 +57,10 @@ class Theft(WithDatabase):
             wait_until_up(one, one, two, stolen, absent)
             absent.switch_off()
 
-            stolen.run(f"cp -r /var/lib/meros/master /root/disk; cat > /root/thief.py <<'END'{THIEF}END")
-            as_thief = f"token list --identity /root/disk/identity.pem --master https://{two.address}:5050"
+            stolen.run(f"cp -r /var/lib/meros/master /run/disk; cat > /run/thief.py <<'END'{THIEF}END")
+            as_thief = f"token list --identity /run/disk/identity.pem --master https://{two.address}:5050"
             self.assertIn("marathon-", meros(stolen, as_thief))
-            stolen.start("thief", f"{sys.executable} /root/thief.py /root/disk/identity.pem {two.address}")
+            stolen.start("thief", f"{sys.executable} /run/thief.py /run/disk/identity.pem {two.address}")
             wait_for("the thief's connections", lambda: "new works" in stolen.log("thief"))
             self.assert_refused(one, f"host remove {one.address} --stolen --yes", "which is on the stolen server")
             self.assertNotIn("closed", stolen.log("thief"))
@@ -76,7 +76,7 @@ class Theft(WithDatabase):
             self.assertNotIn(new, authorities(stolen))
             self.assertEqual(stolen.log("thief").count("is closed"), 2)
             # The new authority's certificate is public.
-            stolen.run(f"echo '{one.run('cat /var/lib/meros/master/authority.pem')}' > /root/disk/authority.pem")
+            stolen.run(f"echo '{one.run('cat /var/lib/meros/master/authority.pem')}' > /run/disk/authority.pem")
             self.assert_refused(stolen, as_thief, "credential")
             self.assert_refused(self.lan.add("host-5", 5), f"join {self.token} --foreground --timeout 3s", "token")
 
