@@ -10,8 +10,16 @@ use serde_json::Value;
 use super::{Finding, is_root, output_of};
 use crate::setup::Ports;
 
-const CLOSED: &str = "may keep other hosts from the roles and tasks here. On a public address, limit the \
-                      following to the cluster's hosts; to admit everybody";
+/// Stands in commands for the addresses of other hosts, where no network has them all.
+const PEER: &str = "PEER";
+
+/// A port or a range that must be open.
+struct Opening {
+    protocol: &'static str,
+    range: String,
+    /// `None`: for everybody.
+    source: Option<&'static str>,
+}
 
 pub(super) fn check(ports: &Ports) -> Vec<Finding> {
     if !is_root() {
@@ -33,13 +41,23 @@ pub(crate) fn advice(ports: &Ports) -> Vec<String> {
 }
 
 fn of_firewalld(ports: &Ports) -> Option<String> {
-    let open = output_of("firewall-cmd", &["--list-ports"])?;
-    let all = needed(ports, '-').map(|(protocol, range)| format!("{range}/{protocol}"));
-    let closed = all.filter(|port| open.split_whitespace().all(|it| it != port));
-    let options = joined(closed.map(|it| format!("--add-port={it}")), " ")?;
-    Some(format!(
-        "firewalld {CLOSED}: run `firewall-cmd --permanent {options} && firewall-cmd --reload`"
-    ))
+    let open = output_of("firewall-cmd", &["--list-all"])?;
+    let options = needed(ports, '-').filter_map(|Opening { protocol, range, source }| {
+        let (plain, in_rule) = (
+            format!("{range}/{protocol}"),
+            format!("port port=\"{range}\" protocol=\"{protocol}\" accept"),
+        );
+        let is_open = open.split_whitespace().any(|it| it == plain) || open.contains(&in_rule);
+        (!is_open).then(|| match source {
+            None => format!("--add-port={plain}"),
+            Some(source) => {
+                format!("--add-rich-rule='rule family=ipv4 source address={source} {in_rule}'")
+            }
+        })
+    });
+    let command =
+        format!("firewall-cmd --permanent {} && firewall-cmd --reload", joined(options, " ")?);
+    Some(format!("firewalld {}: run `{command}`", effect(ports)))
 }
 
 fn of_iptables(ports: &Ports) -> Option<String> {
@@ -48,16 +66,27 @@ fn of_iptables(ports: &Ports) -> Option<String> {
         *it == "-P INPUT DROP" || it.starts_with("-A INPUT -j REJECT") || *it == "-A INPUT -j DROP"
     })?;
     let closed = needed(ports, ':')
-        .filter(|(protocol, range)| !rules.lines().any(|rule| accepts(rule, protocol, range)));
+        .filter(|it| !rules.lines().any(|rule| accepts(rule, it.protocol, &it.range)));
     if rules.contains("-A INPUT -j ufw-") {
-        let commands =
-            joined(closed.map(|(protocol, range)| format!("ufw allow {range}/{protocol}")), "; ")?;
-        return Some(format!("ufw {CLOSED}: run `{commands}`"));
+        let command = |Opening { protocol, range, source }| match source {
+            None => format!("ufw allow {range}/{protocol}"),
+            Some(source) => format!("ufw allow from {source} to any port {range} proto {protocol}"),
+        };
+        return Some(format!(
+            "ufw {}: run `{}`",
+            effect(ports),
+            joined(closed.map(command), "; ")?
+        ));
     }
-    let command =
-        |(protocol, range)| format!("iptables -I INPUT -p {protocol} --dport {range} -j ACCEPT");
+    let command = |Opening { protocol, range, source }| {
+        let from = source.map(|it| format!(" -s {it}")).unwrap_or_default();
+        format!("iptables -I INPUT{from} -p {protocol} --dport {range} -j ACCEPT")
+    };
     let commands = joined(closed.map(command), "; ")?;
-    Some(format!("iptables {CLOSED}: run `{commands}`, and save the rules for the next boot"))
+    Some(format!(
+        "iptables {}: run `{commands}`, and save the rules for the next boot",
+        effect(ports)
+    ))
 }
 
 /// A rule that is limited to some sources counts, too.
@@ -80,38 +109,57 @@ fn of_chain(chain: &Value, ports: &Ports) -> Option<String> {
     {
         return None;
     }
-    let (effect, packets) = match hook {
+    let from_all = |packets| (None, packets);
+    let (effect, packets): (_, Vec<_>) = match hook {
         "input" => {
-            let to_ports =
-                needed(ports, '-').map(|(protocol, range)| format!("{protocol} dport {range}"));
-            (
-                CLOSED,
-                to_ports.chain(ports.of_tunnel.into_iter().flat_map(incoming_packets)).collect(),
-            )
+            let to_ports = needed(ports, '-')
+                .map(|it| (it.source, format!("{} dport {}", it.protocol, it.range)));
+            let of_tunnel = ports.of_tunnel.into_iter().flat_map(incoming_packets).map(from_all);
+            (effect(ports), to_ports.chain(of_tunnel).collect())
         }
-        "forward" if ports.of_tunnel.is_some() => {
-            ("drops the packets of containers", forwarded_packets())
-        }
+        "forward" if ports.of_tunnel.is_some() => (
+            "drops the packets of containers",
+            forwarded_packets().into_iter().map(from_all).collect(),
+        ),
         _ => return None,
     };
     let rules = output_of("nft", &["list", "chain", family, table, name])?;
-    let missing = packets.iter().filter(|it| !rules.contains(&format!("{it} accept")));
+    let missing = packets.iter().filter(|(_, it)| !rules.contains(&format!("{it} accept")));
     // At the top, since many chains end in a rule that rejects.
-    let commands = missing.map(|it| format!("insert rule {family} {table} {name} {it} accept"));
+    let commands = missing.map(|(source, packets)| {
+        let from = source.map(|it| format!(" ip saddr {it}")).unwrap_or_default();
+        format!("insert rule {family} {table} {name}{from} {packets} accept")
+    });
     let script = joined(commands, "; ")?.replace('\'', r"'\''");
     Some(format!(
         "the chain {name} of the table {family} {table} {effect}: run `nft '{script}'`, and add the same to /etc/nftables.conf"
     ))
 }
 
-/// Protocols and ports, with `separator` within a range.
-fn needed(ports: &Ports, separator: char) -> impl Iterator<Item = (&'static str, String)> {
-    let text = move |it: RangeInclusive<u16>| match it.into_inner() {
-        (first, last) if first == last => first.to_string(),
-        (first, last) => format!("{first}{separator}{last}"),
+fn effect(ports: &Ports) -> &'static str {
+    match ports.private_network {
+        Some(_) => "may keep other hosts from the roles and tasks here",
+        None => {
+            "may keep other hosts from the roles and tasks here. For each of them, with its address for PEER"
+        }
+    }
+}
+
+/// Ranges have `separator` between their ends.
+fn needed(ports: &Ports, separator: char) -> impl Iterator<Item = Opening> {
+    let opening = move |protocol, range: RangeInclusive<u16>| {
+        let (first, last) = range.into_inner();
+        let is_public = first == last && ports.public.contains(&first);
+        let range =
+            if first == last { first.to_string() } else { format!("{first}{separator}{last}") };
+        Opening {
+            protocol,
+            range,
+            source: (!is_public).then_some(ports.private_network.unwrap_or(PEER)),
+        }
     };
-    let udp = ports.of_tasks.iter().map(move |it| ("udp", text(it.clone())));
-    ports.tcp().into_iter().map(move |it| ("tcp", text(it))).chain(udp)
+    let udp = ports.of_tasks.iter().map(move |it| opening("udp", it.clone()));
+    ports.tcp().into_iter().map(move |it| opening("tcp", it)).chain(udp)
 }
 
 /// `None` without parts.

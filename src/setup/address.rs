@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use warp::http::Request;
 
 use super::host::{self, Mark};
-use super::role::Role;
+use super::role::{Role, route_address};
 
 /// The file with the name of the interface that has the host's address.
 const INTERFACE: &str = "interface-v1";
@@ -36,6 +36,21 @@ pub(super) fn is_own(address: IpAddr) -> bool {
 /// The address under which the cluster knows this host.
 pub(super) fn known() -> Option<IpAddr> {
     host::roles().into_iter().find_map(|role| host::settings(role).ok()?.advertised_ip())
+}
+
+/// The private network that has this host's address, and so presumably all of its cluster.
+pub(super) fn private_network() -> Option<&'static str> {
+    let is_outward = |it: &IpAddr| it.is_ipv4() && !it.is_loopback();
+    let routed = || Some(route_address(&[])).filter(is_outward);
+    let first = || addresses().map(|it| it.1).find(is_outward);
+    let IpAddr::V4(address) = known().or_else(routed).or_else(first)? else { return None };
+    match address.octets() {
+        [10, ..] => Some("10.0.0.0/8"),
+        [100, 64..128, ..] => Some("100.64.0.0/10"),
+        [172, 16..32, ..] => Some("172.16.0.0/12"),
+        [192, 168, ..] => Some("192.168.0.0/16"),
+        _ => None,
+    }
 }
 
 /// Says what is wrong if the host has lost its address. One that it never had, as behind NAT, isn't lost.

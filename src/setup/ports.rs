@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use meros_agent::host_probes::DEFAULT_TUNNEL_PORT;
 use meros_proto::resources::{self, Resources};
 
-use super::host;
 use super::plan::{BATCH_PORT, MARATHON_PORT};
 use super::role::{Role, Settings};
+use super::{address, host};
 
 /// An agent's default.
 const OF_TASKS: RangeInclusive<u16> = 31_000..=32_000;
@@ -21,12 +21,16 @@ pub(crate) struct Ports {
     pub(crate) of_tasks: Vec<RangeInclusive<u16>>,
     /// `None` without an agent.
     pub(crate) of_tunnel: Option<u16>,
+    /// Those for users: the master's and the gateway's. Only the cluster's hosts need the others.
+    pub(crate) public: Vec<u16>,
+    /// `None` if this host's address is public.
+    pub(crate) private_network: Option<&'static str>,
 }
 
 impl Ports {
     /// Before `init` or `join`, and for a user who can't read the settings: those of all roles, however they are started.
     pub(crate) fn of_host() -> Self {
-        let mut ports = Self::default();
+        let mut ports = Self { private_network: address::private_network(), ..Self::default() };
         for role in host::roles() {
             host::settings(role).iter().for_each(|settings| ports.add(role, settings));
         }
@@ -53,6 +57,11 @@ impl Ports {
         match role {
             Role::Gateway => self.of_gateway = vec![port("HTTP_PORT", 80), port("HTTPS_PORT", 443)],
             _ => self.of_roles.push((settings.local_address(role).port(), role.to_string())),
+        }
+        match role {
+            Role::Gateway => self.public.extend(&self.of_gateway),
+            Role::Master => self.public.push(settings.local_address(role).port()),
+            _ => {}
         }
         if role == Role::Agent {
             self.of_tunnel = Some(port("CLUSTER_NETWORK_PORT", DEFAULT_TUNNEL_PORT));

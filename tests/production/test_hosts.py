@@ -209,6 +209,16 @@ class Firewalls(Hosts):
             token, _ = join_tokens(one.log(SETUP))
             two.start(SETUP, f"{MEROS} join {token} {OPTIONS}")
             self.assertNotRegex(self.follow_advice(two), "5050|443")
+            self.three.run("ip address add 192.0.2.9/32 dev lo")
+            for host, port, source, is_open in (
+                (one, 5050, "192.0.2.9", True),
+                (one, 5052, "192.0.2.9", False),
+                (two, 5051, "192.0.2.9", False),
+                (two, 5051, self.three.address, True),
+            ):
+                host.run(f"ip route replace 192.0.2.9 via {self.three.address}")
+                status = self.three.run(f"curl -sk -m 2 -o /dev/null -w '%{{http_code}}' --interface {source} https://{host.address}:{port}/ || :")
+                self.assertEqual(status != "000", is_open, (host, port, source))
             for host in (one, two):
                 place = f"--constraint node.hostname=={host.address}"
                 meros(one, f"app run --name {host}-db --monitor 0s -p 700{host.number}:6379 {place} redis")
