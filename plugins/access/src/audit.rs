@@ -5,7 +5,7 @@
 //! counted ([`Refusals`]).
 
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
@@ -38,7 +38,9 @@ const FORWARDED_BYTES_MAX: usize = 128;
 const FORWARDED_HEADERS_MAX: usize = 4;
 
 pub(crate) struct AuditLog {
-    file: PathBuf,
+    /// The lock keeps two writers from both renaming it.
+    file: Mutex<PathBuf>,
+    bytes_max: Option<u64>,
     clock: Clock,
     /// Those of the current period, if there is one.
     refusals: Mutex<Option<Refusals>>,
@@ -74,7 +76,28 @@ pub struct Request<'a> {
 }
 
 /// Written when it is dropped, so that a client can't avoid it by going away early.
-pub struct Entry(Option<(Arc<AuditLog>, Kind, Line)>);
+pub struct Entry {
+    log: Option<Arc<AuditLog>>,
+    observer: Option<Observer>,
+    /// `None` if nobody is to learn of it.
+    request: Option<(Kind, Line)>,
+}
+
+/// Gets a request that wasn't refused, and may have changed something.
+pub type Observer = Box<dyn FnOnce(Change<'_>) + Send + Sync>;
+
+/// What an [`Observer`] learns.
+#[derive(Debug, Clone, Copy)]
+pub struct Change<'a> {
+    pub principal: Option<&'a str>,
+    pub method: &'a str,
+    pub uri: &'a str,
+    pub call: Option<&'static str>,
+    /// The path of what was created.
+    pub created: Option<&'a str>,
+    /// `None` if the client didn't wait for the answer.
+    pub status: Option<u16>,
+}
 
 /// The type of a call of Mesos's operator APIs, whose path says nothing.
 #[derive(Debug, Clone, Copy)]
@@ -124,9 +147,14 @@ struct Refusals {
 }
 
 impl AuditLog {
-    pub(crate) fn open(file: PathBuf) -> io::Result<Arc<Self>> {
+    pub(crate) fn open(file: PathBuf, bytes_max: Option<u64>) -> io::Result<Arc<Self>> {
         open(&file)?;
-        Ok(Arc::new(Self { file, clock: Clock::start(), refusals: Mutex::default() }))
+        Ok(Arc::new(Self {
+            file: Mutex::new(file),
+            bytes_max,
+            clock: Clock::start(),
+            refusals: Mutex::default(),
+        }))
     }
 
     /// Whether a refusal gets a line of its own. Otherwise it is counted.
@@ -154,9 +182,21 @@ impl AuditLog {
 
     fn write(&self, line: &impl Serialize) {
         let line = serde_json::to_string(line).unwrap_or_default() + "\n";
-        // Opened each time, so that the file can be rotated without a signal.
-        if let Err(error) = open(&self.file).and_then(|mut file| file.write_all(line.as_bytes())) {
+        if let Err(error) = self.append(&line) {
             error!(%error, entry = line.trim_end(), "the audit log can't be written");
+        }
+    }
+
+    fn append(&self, line: &str) -> io::Result<()> {
+        let path = lock(&self.file);
+        // Opened each time, so that the file can be rotated without a signal.
+        let mut file = open(&path)?;
+        file.write_all(line.as_bytes())?;
+        match self.bytes_max {
+            Some(most) if file.metadata()?.len() >= most => {
+                fs::rename(&*path, path.with_added_extension("1"))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -172,8 +212,14 @@ impl Drop for AuditLog {
 }
 
 impl Entry {
-    pub(crate) fn begin(log: Option<&Arc<AuditLog>>, request: Request<'_>) -> Self {
-        let Some(log) = log else { return Self(None) };
+    pub(crate) fn begin(
+        log: Option<&Arc<AuditLog>>,
+        observer: Option<Observer>,
+        request: Request<'_>,
+    ) -> Self {
+        if log.is_none() && observer.is_none() {
+            return Self { log: None, observer, request: None };
+        }
         let Request { kind, caller, method, path, query, headers } = request;
         // The last ones, because proxies append theirs to what the client claims.
         let forwarded = headers.get_all(FORWARDED_FOR).iter().rev().take(FORWARDED_HEADERS_MAX);
@@ -182,7 +228,7 @@ impl Entry {
         forwarded_for.reverse();
         let address = caller.peer.map(|peer| peer.ip());
         let line = Line {
-            time: log.clock.now().wall.to_string(),
+            time: log.map(|it| it.clock.now().wall.to_string()).unwrap_or_default(),
             source: Source { principal: caller.principal.clone(), address },
             forwarded_for,
             method: cut(method.as_str(), METHOD_BYTES_MAX),
@@ -191,12 +237,17 @@ impl Entry {
             created: None,
             status: None,
         };
-        Self(Some((Arc::clone(log), kind, line)))
+        Self { log: log.cloned(), observer, request: Some((kind, line)) }
+    }
+
+    /// The observer learns nothing of this request.
+    pub fn drop_observer(&mut self) {
+        self.observer = None;
     }
 
     /// Names the request's call. One that only reads is logged only if it is denied.
     pub fn name_call(&mut self, Call(name): Call) {
-        let Some((_, kind, line)) = &mut self.0 else { return };
+        let Some((kind, line)) = &mut self.request else { return };
         line.call = Some(name);
         if name.starts_with("GET_") || ["SUBSCRIBE", "LIST_FILES", "READ_FILE"].contains(&name) {
             *kind = Kind::Read;
@@ -205,13 +256,13 @@ impl Entry {
 
     /// Names the request's user, and logs it as a change.
     pub fn name_principal(&mut self, Principal(name): &Principal) {
-        let Some((_, kind, line)) = &mut self.0 else { return };
+        let Some((kind, line)) = &mut self.request else { return };
         (*kind, line.source.principal) = (Kind::Change, Some(name.clone()));
     }
 
     /// Writes the entry, with the status and the headers of the response.
     pub fn finish(mut self, status: StatusCode, headers: &HeaderMap) {
-        let Some((_, _, line)) = &mut self.0 else { return };
+        let Some((_, line)) = &mut self.request else { return };
         let location =
             headers.get(http::header::LOCATION).filter(|_| status == StatusCode::CREATED);
         line.created = location
@@ -227,12 +278,17 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        let Some((log, kind, line)) = &mut self.0 else { return };
+        let Some((kind, line)) = &mut self.request else { return };
         if *kind == Kind::Read && !matches!(line.status, Some(401 | 403 | 429)) {
             return;
         }
         let is_refusal = *kind == Kind::Refused || matches!(line.status, Some(400..500));
-        if !is_refusal || log.admit_refusal(line) {
+        if let Some(observer) = self.observer.take().filter(|_| !is_refusal) {
+            let Line { source, method, uri, call, created, status, .. } = &*line;
+            let (principal, created) = (source.principal.as_deref(), created.as_deref());
+            observer(Change { principal, method, uri, call: *call, created, status: *status });
+        }
+        if let Some(log) = self.log.as_ref().filter(|log| !is_refusal || log.admit_refusal(line)) {
             line.uri =
                 cut(&line.uri, if is_refusal { REFUSED_URI_BYTES_MAX } else { URI_BYTES_MAX });
             log.write(line);
@@ -286,10 +342,19 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_full_log_replaces_the_one_before_it() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let log = AuditLog::open(folder.path().join("audit.log"), Some(4)).expect("it is writable");
+        (1..=5).for_each(|number| log.write(&number));
+        let read = |name| fs::read_to_string(folder.path().join(name)).expect("it is there");
+        assert_eq!(["audit.log.1", "audit.log"].map(read), ["3\n4\n", "5\n"]);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_flood_is_summed_up_and_hides_neither_changes_nor_the_refusals_of_principals() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let log = AuditLog::open(file.path().to_owned()).expect("it is writable");
+        let log = AuditLog::open(file.path().to_owned(), None).expect("it is writable");
         let long = "x".repeat(60_000);
         let mut headers = HeaderMap::new();
         for _ in 0..10 {
@@ -302,7 +367,7 @@ mod tests {
             let (kind, method, headers) = (Kind::Change, &Method::PUT, &headers);
             let request = Request { kind, caller, method, path: &long, query: "", headers };
             let status = StatusCode::from_u16(status).expect("a status");
-            Entry::begin(Some(&log), request).finish(status, &HeaderMap::new());
+            Entry::begin(Some(&log), None, request).finish(status, &HeaderMap::new());
         };
         let lines = |status: u16| -> Vec<Value> {
             let text = std::fs::read_to_string(file.path()).expect("it is ours");

@@ -22,6 +22,10 @@ pub struct GuardFlags {
     /// Append a line of JSON to this file for each change and each denied request.
     #[arg(long, env = "MEROS_AUDIT_LOG", value_name = "FILE")]
     pub audit_log: Option<PathBuf>,
+
+    /// Rename the audit log to FILE.1 at this size, such as 100MB, which replaces the one before. Default: never.
+    #[arg(long, env = "MEROS_AUDIT_LOG_MAX_SIZE", value_name = "SIZE", value_parser = meros_proto::sizes::parse)]
+    pub audit_log_max_size: Option<u64>,
 }
 
 impl GuardFlags {

@@ -58,7 +58,7 @@ impl Guard {
         }
         let cluster = flags.is_cluster().then(|| Arc::new(ClusterAccess::new(member)));
         let audit_log = flags.audit_log.as_ref().map(|path| {
-            AuditLog::open(path.clone())
+            AuditLog::open(path.clone(), flags.audit_log_max_size)
                 .map_err(|error| GuardError(format!("--audit-log {}: {error}", path.display())))
         });
         Ok(Self { cluster, audit_log: audit_log.transpose()?, ..Self::of(plugins) })
@@ -168,7 +168,12 @@ impl Guard {
 
     /// Begins a request's entry in the audit log, if there is one.
     pub fn audit(&self, request: audit::Request<'_>) -> Entry {
-        Entry::begin(self.audit_log.as_ref(), request)
+        Entry::begin(self.audit_log.as_ref(), None, request)
+    }
+
+    /// The same, and `observer` learns of the request if it may have changed something.
+    pub fn audit_for(&self, observer: audit::Observer, request: audit::Request<'_>) -> Entry {
+        Entry::begin(self.audit_log.as_ref(), Some(observer), request)
     }
 }
 

@@ -25,6 +25,9 @@ pub(super) const BATCH_PORT: u16 = 5053;
 /// A century: the scheduler API has no value for "never".
 const FAILOVER_TIMEOUT_SECS: u64 = 100 * 365 * 24 * 3_600;
 
+/// In the only folder that the master may write.
+const AUDIT_LOG: &str = "/var/lib/meros/master/audit.log";
+
 /// The variables with which the first master of a new cluster turns its policies on.
 pub(super) const POLICIES: [&str; 2] = ["ENFORCE_QUOTAS", "REPLACE_DEAD_HOSTS"];
 
@@ -242,6 +245,12 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
         if found.ran_as.is_none() {
             prefer("CONTAINER_LOG_MAX_SIZE", &"10MB");
         }
+    } else if role == Role::Master
+        && found.ran_as.is_none()
+        && found.operators.get("AUDIT_LOG").is_none()
+    {
+        prefer("AUDIT_LOG", &AUDIT_LOG);
+        prefer("AUDIT_LOG_MAX_SIZE", &"50MB");
     } else if role.is_framework() {
         // A converted framework's tasks keep their user, unless that can read a master's keys.
         let user = found.ran_as.as_deref().filter(|it| *it != super::users::SERVICE_USER);

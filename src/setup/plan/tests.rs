@@ -94,6 +94,7 @@ fn a_converted_role_keeps_its_ports_names_and_user() {
         (Role::Agent, "CONTAINER_LOG_MAX_SIZE", Some("10MB"), None),
         (Role::Agent, "USERNS_TRUSTED_USERS", Some("meros-task,root"), None),
         (Role::Master, "IP", Some("0.0.0.0"), Some("10.0.0.7")),
+        (Role::Master, "AUDIT_LOG_MAX_SIZE", Some("50MB"), None),
         (Role::Master, "ENFORCE_QUOTAS", Some("true"), None),
         (Role::Master, "REPLACE_DEAD_HOSTS", Some("true"), None),
         (Role::Batch, "MESOS_TASK_DISK", Some("0"), None),
