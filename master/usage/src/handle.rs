@@ -10,7 +10,9 @@ use meros_api::usage::Problem;
 use meros_link::usage::{AppKey, Traffic, task_key};
 use meros_master_core::Task;
 use meros_master_term::Term;
-use meros_master_usage_core::{AgentReport, App, Canary, Gateways, History, Latencies, Requests};
+use meros_master_usage_core::{
+    AgentReport, App, Canary, Gateways, History, Latencies, Requests, Round,
+};
 use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
 use meros_runtime::sync::lock;
@@ -41,6 +43,8 @@ pub struct Usage {
     pub(super) watchers: Watchers,
     /// `None` until the file is read. A survey holds the lock, so only threads that may block take it.
     pub(super) history: Mutex<Option<History>>,
+    /// What the history has got last.
+    pub(super) last_round: Mutex<Arc<Round>>,
     pub(super) file: PathBuf,
     pub(super) saved: watch::Sender<()>,
 }
@@ -65,6 +69,7 @@ impl Usage {
             gateways: Mutex::new(Gateways::new(interval.as_secs_f64())),
             watchers: Watchers::default(),
             history: Mutex::default(),
+            last_round: Mutex::default(),
             file: work_dir.join(stored::FILE),
             saved: watch::Sender::default(),
         })

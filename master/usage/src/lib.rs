@@ -25,6 +25,7 @@ mod rounds;
 mod sampling;
 mod survey;
 
+mod metrics;
 mod query;
 mod rights;
 pub mod routes;
@@ -33,6 +34,7 @@ mod watch;
 
 pub use handle::Usage;
 pub use query::Selection;
+pub use rights::Rights;
 pub use start::start;
 pub use stored::follow_leader;
 

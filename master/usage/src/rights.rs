@@ -6,14 +6,14 @@ use meros_objects::DEFAULT_NAMESPACE;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 
-pub(super) struct Rights {
+pub struct Rights {
     guard: Guard,
     caller: Caller,
     has_policies: bool,
 }
 
 impl Rights {
-    pub(super) fn new(guard: &Guard, caller: &Caller) -> Self {
+    pub fn new(guard: &Guard, caller: &Caller) -> Self {
         let has_policies = Subject::of(caller).is_some();
         Self { guard: guard.clone(), caller: caller.clone(), has_policies }
     }
@@ -36,7 +36,7 @@ impl Rights {
         is_own && !self.has_policies || self.sees_all_in(&app.namespace)
     }
 
-    pub(super) fn sees_all_in(&self, namespace: &str) -> bool {
+    pub fn sees_all_in(&self, namespace: &str) -> bool {
         if !self.has_policies {
             return self.may(Action::ViewFramework, Object::Any)
                 && self.may(Action::ViewTask, Object::Any);

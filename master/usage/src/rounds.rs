@@ -100,6 +100,7 @@ fn survey(
                 round.apps.entry(app).or_default().requests = Some(requests);
             }
         }
+        *lock(&usage.last_round) = Arc::new(round.clone());
         history.record(round);
     });
 }

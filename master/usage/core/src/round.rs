@@ -47,7 +47,7 @@ pub struct Observation {
     pub revisions: BTreeSet<u64>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Round {
     /// Seconds since 1970.
     pub time: u64,

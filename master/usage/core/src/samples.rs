@@ -98,7 +98,7 @@ impl TaskSum {
     }
 
     /// CPUs and memory. Without more than a tenth of the tasks, a sum would look like a drop in use.
-    pub(crate) fn used(&self) -> [Option<f64>; 2] {
+    pub fn used(&self) -> [Option<f64>; 2] {
         match self.tasks {
             0 => [Some(0.0); 2],
             tasks if self.unreported * 10 > tasks => [None; 2],

@@ -13,7 +13,7 @@ use meros_proto::spans;
 use crate::http::Query;
 
 pub use host::{host, system_stats};
-pub use text::{Kind, MEDIA_TYPE, Metric, describe, prometheus};
+pub use text::{Kind, MEDIA_TYPE, Metric, Samples, describe, prometheus};
 pub use timer::Timer;
 
 /// Checks the `timeout` of `/metrics/snapshot?timeout=10secs`, which isn't needed here.

@@ -30,6 +30,38 @@ impl Metric {
     pub const fn new(key: &'static str, kind: Kind, help: &'static str) -> Self {
         Self { key, kind, help }
     }
+
+    pub const fn gauge(key: &'static str, help: &'static str) -> Self {
+        Self::new(key, Kind::Gauge, help)
+    }
+}
+
+/// Samples with labels, in any order.
+#[derive(Debug, Default)]
+pub struct Samples(BTreeMap<&'static str, (Metric, String)>);
+
+impl Samples {
+    /// The key of `metric` is its name. A sample without a value is left out.
+    pub fn add(&mut self, metric: Metric, labels: &[(&str, &str)], value: impl Into<Option<f64>>) {
+        if let Some(value) = value.into() {
+            let lines = &mut self.0.entry(metric.key).or_insert((metric, String::new())).1;
+            writeln!(lines, "{}{} {value}", metric.key, braced(labels))
+                .expect("a string takes all that is written");
+        }
+    }
+
+    pub fn into_text(self) -> String {
+        self.0.into_values().map(|(metric, lines)| heading(metric.key, &metric) + &lines).collect()
+    }
+}
+
+fn heading(name: &str, metric: &Metric) -> String {
+    let kind = match metric.kind {
+        Kind::Counter => "counter",
+        Kind::Gauge => "gauge",
+        Kind::Timer => "summary",
+    };
+    format!("# HELP {name} {}\n# TYPE {name} {kind}\n", metric.help)
 }
 
 /// Finds the metric of a key, including those of the host, and the key's labels.
@@ -59,14 +91,7 @@ pub fn prometheus(
     }
     let mut text = String::new();
     for (key, (metric, samples)) in samples {
-        let bare = sanitized(&name(&without_labels(key)));
-        let kind = match metric.kind {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Timer => "summary",
-        };
-        write!(text, "# HELP {bare} {}\n# TYPE {bare} {kind}\n", metric.help)
-            .expect("a string takes all that is written");
+        text += &heading(&sanitized(&name(&without_labels(key))), metric);
         for sample in samples {
             text.push_str(&sample);
             text.push('\n');
