@@ -92,6 +92,41 @@ paths:
       responses:
         '200': {description: OK}
         default: {$ref: '#/components/responses/Error'}
+  /history:
+    get:
+      operationId: getHistory
+      summary: List past changes and the ends of tasks
+      parameters:
+        - {name: since, in: query, schema: {type: string}, description: 'A span such as 2h, or a time such as 2027-01-31T08:00:00Z. Default: 24h'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [events]
+                properties:
+                  events:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        time: {type: string}
+                        kind: {type: string, enum: [change, task, agent, framework, history]}
+                        subject: {type: string}
+                        event: {type: string}
+                        message: {type: string}
+                        principal: {anyOf: [{type: string}, {type: 'null'}]}
+                        namespace: {anyOf: [{type: string}, {type: 'null'}]}
+        default: {$ref: '#/components/responses/Error'}
+  /metrics/cluster:
+    get:
+      operationId: getClusterMetrics
+      summary: Get the metrics of apps, jobs, namespaces, hosts and the leader for Prometheus
+      responses:
+        '200': {description: OK, content: {text/plain: {}}}
+        default: {$ref: '#/components/responses/Error'}
   /hosts:
     get:
       operationId: listHosts

@@ -5,12 +5,26 @@ groups:
     expr: absent(meros_master_elected == 1)
     for: 1m
     labels: {severity: critical}
-    annotations: {summary: 'No master leads. Tasks keep running, but none starts.'}
-  - alert: MerosProcessDown
-    expr: up{job=~"meros-.*"} == 0
+    annotations: {summary: 'No master leads, or the target is down. Tasks keep running, but none starts.'}
+  - alert: MerosHostDown
+    expr: meros_host_up == 0
     for: 5m
     labels: {severity: warning}
-    annotations: {summary: '{{ $labels.job }} at {{ $labels.instance }} does not answer.'}
+    annotations: {summary: 'A role on {{ $labels.host }} is down. See `meros host list`.'}
+  - alert: MerosAppDown
+    expr: meros_app_instances_up == 0 and meros_app_instances_wanted > 0
+    for: 2m
+    labels: {severity: critical}
+    annotations: {summary: 'No instance of {{ $labels.app }} is up. See `meros why {{ $labels.app }}`.'}
+  - alert: MerosJobFailed
+    expr: meros_job_last_run_failed == 1
+    labels: {severity: warning}
+    annotations: {summary: 'The last run of {{ $labels.job_id }} has failed.'}
+  - alert: MerosAppsUnknown
+    expr: meros_frameworks_answered == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: 'Marathon or the batch framework does not answer, so apps or jobs have no alerts.'}
   - alert: MerosAgentsUnreachable
     expr: meros_master_slaves_unreachable > 0
     for: 5m
@@ -22,10 +36,10 @@ groups:
     labels: {severity: warning}
     annotations: {summary: A framework is away. Its tasks end after its failover timeout.}
   - alert: MerosAgentDiskFull
-    expr: meros_agent_log_disk_full == 1
+    expr: meros_host_disk_full == 1
     for: 1m
     labels: {severity: critical}
-    annotations: {summary: '{{ $labels.instance }} starts no tasks until its disk has room.'}
+    annotations: {summary: '{{ $labels.host }} starts no tasks until its disk has room.'}
   - alert: MerosClusterFull
     expr: meros_master_cpus_percent > 0.9 or meros_master_mem_percent > 0.9
     for: 30m
@@ -72,7 +86,7 @@ groups:
     labels: {severity: critical}
     annotations: {summary: A certificate is near or past its end. See `meros certificate ls`.}
   - alert: MerosDeploymentStuck
-    expr: max(marathon_deployments_active_gauge) > 0
+    expr: meros_app_deploying == 1
     for: 1h
     labels: {severity: warning}
-    annotations: {summary: Deployments have run for an hour. See `meros deployment list`.}
+    annotations: {summary: '{{ $labels.app }} has been deploying for an hour. See `meros deployment list`.'}

@@ -26,6 +26,7 @@ use tonic::body::Body;
 use crate::api_tokens::TokenCheck;
 use crate::front::{self, session};
 use crate::grpc::{ENDPOINTS, STATE_STORE, is_grpc};
+use crate::history::{self, Forwarded, Recorder};
 use crate::namespaces::{Counted, OpenRequests, Place};
 use crate::paths::{QUOTA_OF, Route, canonical};
 use crate::sso;
@@ -37,13 +38,19 @@ pub(crate) struct Admission {
     /// Endpoints that are disabled for all callers, as canonical paths.
     disabled: Arc<BTreeSet<String>>,
     open: Arc<OpenRequests>,
+    history: Arc<Recorder>,
 }
 
 impl Admission {
     /// `disabled` may contain any alias of a path.
-    pub(crate) fn new(guard: Guard, tokens: Arc<TokenCheck>, disabled: &[String]) -> Self {
+    pub(crate) fn new(
+        guard: Guard,
+        tokens: Arc<TokenCheck>,
+        disabled: &[String],
+        history: Arc<Recorder>,
+    ) -> Self {
         let disabled = disabled.iter().map(|path| canonical(path).to_owned()).collect();
-        Self { guard, tokens, disabled: Arc::new(disabled), open: Arc::default() }
+        Self { guard, tokens, disabled: Arc::new(disabled), open: Arc::default(), history }
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -73,18 +80,25 @@ impl Admission {
             }
             None => Ok(Caller::anonymous(peer)),
         };
-        let mut entry = self.guard.audit(audit::Request {
+        let anonymous = Caller::anonymous(peer);
+        let audited = audit::Request {
             kind: match may_change(&request) {
                 false => Kind::Read,
                 true if admitted.is_ok() => Kind::Change,
                 true => Kind::Refused,
             },
-            caller: admitted.as_ref().unwrap_or(&Caller::anonymous(peer)),
+            caller: admitted.as_ref().unwrap_or(&anonymous),
             method: request.method(),
             path: request.uri().path(),
             query: request.uri().query().unwrap_or_default(),
             headers: request.headers(),
-        });
+        };
+        let mut entry = match audited.kind {
+            Kind::Change => {
+                self.guard.audit_for(history::observer(Arc::clone(&self.history)), audited)
+            }
+            Kind::Read | Kind::Refused => self.guard.audit(audited),
+        };
         // Agents without certificates use the endpoint table too, and say so only in their first message. Masters
         // need no credential unless their certificate turns out to be revoked.
         let party = request.extensions().get::<Connection>().and_then(|it| it.party);
@@ -112,6 +126,9 @@ impl Admission {
         }
         if let Some(principal) = response.extensions().get() {
             entry.name_principal(principal);
+        }
+        if response.extensions().get::<Forwarded>().is_some() {
+            entry.drop_observer();
         }
         entry.finish(response.status(), response.headers());
         Ok(response)

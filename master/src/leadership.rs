@@ -54,6 +54,7 @@ use crate::api::views::{ViewSource, Views};
 use crate::api::{self, Api};
 use crate::config::Config;
 use crate::dead_masters;
+use crate::history::{self, Recorder};
 use crate::limits::RateLimit;
 use crate::namespaces::NamespaceFeed;
 use crate::networks::{self, Networks};
@@ -89,7 +90,7 @@ impl Leadership {
         guard: Guard,
         port: u16,
         node: Node<Registry>,
-        (store, endpoints, secrets): (StoreHandle, Hub, Arc<Secrets>),
+        (store, endpoints, secrets, history): (StoreHandle, Hub, Arc<Secrets>, Arc<Recorder>),
         number: u64,
     ) -> io::Result<(Self, Handlers)> {
         let registry = node.read_state(|registry| registry.state().clone())?;
@@ -125,6 +126,7 @@ impl Leadership {
 
         let (api, services, rendering) =
             start_features(config, &term, &runner, endpoints, secrets)?;
+        term.spawn(history::record_ends(Arc::clone(&term), history));
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
             // Before the first agent can register. Fails only if the core has ended, which `ended`

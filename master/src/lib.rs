@@ -37,6 +37,7 @@ mod object_routes;
 mod object_users;
 
 mod dead_masters;
+mod history;
 mod namespaces;
 mod networks;
 mod whitelist;

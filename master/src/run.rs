@@ -47,6 +47,7 @@ use tracing::{error, info, warn};
 use crate::admission::Admission;
 use crate::api_tokens::TokenCheck;
 use crate::config::Config;
+use crate::history::Recorder;
 use crate::leadership::{EndReason, Leadership};
 use crate::object_routes::ObjectRoutes;
 use crate::server::{AgentHandler, Handlers, SharedHandlers};
@@ -242,8 +243,10 @@ async fn run_role(
         futures_util::future::join(Arc::clone(&tokens).run(), sso::remove_ended(objects.clone()))
     });
     let sign_on = SignOn::new(Arc::clone(&secrets), Arc::clone(&tokens), identities.clone());
+    let history = Recorder::new(objects.clone());
+    let recording = Arc::clone(&history).run();
     let following = AbortOnDropHandle::new(spawn(async {
-        tokio::join!(following, OptionFuture::from(checking));
+        tokio::join!(following, OptionFuture::from(checking), recording);
     }));
     let paused = meros_master_term::objects::pause_if_restored(&objects, work_dir.path()).await;
     paused.map_err(|error| RunError::Objects(error.to_string()))?;
@@ -285,7 +288,8 @@ async fn run_role(
     let serving_endpoints = AbortOnDropHandle::new(spawn(async {
         tokio::join!(hub, relay, copies, in_registry, in_store);
     }));
-    let admission = Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints);
+    let admission =
+        Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints, Arc::clone(&history));
     let mut role = Role {
         config,
         guard,
@@ -295,6 +299,7 @@ async fn run_role(
         store: store.clone(),
         endpoints,
         secrets,
+        history,
         identities,
         leader,
         handlers,
@@ -412,6 +417,7 @@ struct Role {
     store: StoreHandle,
     endpoints: Hub,
     secrets: Arc<Secrets>,
+    history: Arc<Recorder>,
     /// This master's certificate.
     identities: Identities,
     /// The leader's address.
@@ -469,8 +475,12 @@ impl Role {
         match status {
             RaftStatus::Leading { term } if self.leadership.is_none() => {
                 let (config, guard, node) = (&self.config, self.guard.clone(), self.node.clone());
-                let shared =
-                    (self.store.clone(), self.endpoints.clone(), Arc::clone(&self.secrets));
+                let shared = (
+                    self.store.clone(),
+                    self.endpoints.clone(),
+                    Arc::clone(&self.secrets),
+                    Arc::clone(&self.history),
+                );
                 let begun = Leadership::begin(config, guard, self.port, node, shared, term).await;
                 let (leadership, handlers) = begun.map_err(RunError::Thread)?;
                 self.leadership = Some(leadership);

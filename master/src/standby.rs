@@ -28,6 +28,7 @@ use warp::reply::Response;
 use crate::api::legacy::{self, metrics, version};
 use crate::api::{files, logging};
 use crate::front::{self, Target};
+use crate::history::Forwarded;
 use crate::paths::Route;
 
 #[derive(Clone)]
@@ -64,7 +65,10 @@ impl Standby {
             _ => {}
         }
         if self.forwards(&request) {
-            return front::to_leader(&self.client, &self.guard, &self.leader, request).await;
+            let mut response =
+                front::to_leader(&self.client, &self.guard, &self.leader, request).await;
+            response.extensions_mut().insert(Forwarded);
+            return response;
         }
         match &*self.leader.borrow() {
             Some(leader) => redirect(&leader.public, &request),

@@ -153,12 +153,14 @@ class Manual(unittest.TestCase):
         self.assertIn("9", meros("logs", "square-3").split())
 
     def test_alerts_and_dashboard_use_existing_metrics(self) -> None:
-        agent = json.loads(meros("agents", "--json"))[0]["pid"].split("@")[1]
-        urls = [f"{agent}/metrics", f"{ADDRESSES['master']}/metrics", f"{ADDRESSES['marathon']}/metrics/prometheus"]
-        meros("job", "run", "--", "true")
+        meros("app", "run", "--name", "measured", "--monitor", "0s", "--", "sleep", "600")
+        self.addCleanup(meros, "app", "remove", "measured")
+        Client("batch", job="measured")("putJob", json.loads((ROOT / "examples/job.json").read_text()) | {"id": "measured"})
+        self.addCleanup(meros, "job", "remove", "measured")
+        meros("job", "run", "measured")
         Client("master", kinds="backup-destinations", name="a")("putObject", {"spec": {"url": "/nonexistent", "credentials": {"password": "a"}}})
         meros("backup", "create", "a", "--cluster", "--to", "a", "--cron", "@yearly")
-        served = "".join(urlopen(f"http://{url}").read().decode() for url in urls)
+        served = urlopen(f"http://{ADDRESSES['master']}/metrics/cluster").read().decode()
         for file in ("alerts.yml", "dashboard.json"):
             used = set(re.findall(r"(?:meros|marathon)_\w+", (ROOT / "examples/monitoring" / file).read_text()))
             self.assertEqual(used - set(re.findall(r"(?m)^\w+", served)), set())

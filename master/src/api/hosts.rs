@@ -91,7 +91,7 @@ pub(super) fn troubles(snapshot: &Snapshot, reports: &[Report]) -> Vec<Trouble> 
     all
 }
 
-fn list(
+pub(super) fn list(
     api: &Api,
     request: &Request,
     snapshot: &Snapshot,

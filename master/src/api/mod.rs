@@ -17,6 +17,7 @@ pub(crate) mod subscriptions;
 
 mod agent_lifecycle;
 mod auth;
+mod cluster_metrics;
 mod drains;
 pub(crate) mod files;
 mod gateways;

@@ -95,6 +95,8 @@ async fn answer_other(
         _ if !is_read(&request.method) => return Err(Rejection::method("GET", &request.method)),
         Route::Health => respond::empty(StatusCode::OK),
         Route::Redirect => redirect(&api),
+        Route::History => crate::history::answer(&api, &request).await?,
+        Route::MetricsCluster => super::cluster_metrics::answer(api, request).await?,
         Route::Hosts => {
             check_read(&api, &request, (Action::GetEndpoint, Object::Path(route.path())))?;
             super::hosts::answer(&api, &request).await?

@@ -11,6 +11,7 @@ pub mod agents;
 pub mod apps;
 pub mod backups;
 pub mod gateways;
+pub mod history;
 pub mod hosts;
 pub mod jobs;
 pub mod masters;

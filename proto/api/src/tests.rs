@@ -6,8 +6,8 @@ use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
 use crate::{
-    agents, apps, backups, gateways, hosts, jobs, masters, networks, offers, plugins, previews,
-    services, sessions, space, usage,
+    agents, apps, backups, gateways, history, hosts, jobs, masters, networks, offers, plugins,
+    previews, services, sessions, space, usage,
 };
 
 fn description(role: &str) -> Value {
@@ -80,6 +80,7 @@ fn bodies_of_masters_are_as_described() {
     check::<masters::ShutOut>("master", &answer("post", "/masters/shut-out"));
     check::<masters::RenewedAuthority>("master", &answer("post", "/masters/renew-ca"));
     check::<masters::Upgrade>("master", &answer("get", "/masters/upgrade"));
+    check::<history::History>("master", &answer("get", "/history"));
     check::<hosts::Hosts>("master", &answer("get", "/hosts"));
     check::<masters::FinalizeOrder>("master", &request("post", "/masters/finalize"));
 }

@@ -27,6 +27,7 @@ const MORE: &[(&str, &str)] = &[
     ("Masters", "/ui/masters"),
     ("Maintenance", "/ui/maintenance"),
     ("Events", "/ui/events"),
+    ("History", "/ui/history"),
     ("App events", "/ui/apps/events"),
 ];
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::AUTHORIZATION;
+use meros_api::history::Event;
 use meros_master_core::{AgentView, Answer, FrameworkView, Input, ReplyTo, Snapshot, Task};
 use meros_master_term::directory::{BATCH, MARATHON};
 use meros_master_term::request::Request;
@@ -33,6 +34,8 @@ pub(super) struct Context {
     pub(super) operator: Option<Caller>,
     /// Only for the pages that list apps and jobs.
     pub(super) remote: Remote,
+    /// Only for the page of the history.
+    pub(super) events: Vec<Event>,
     runtime: Handle,
 }
 
@@ -51,6 +54,7 @@ impl Context {
             search,
             operator,
             remote: Remote::default(),
+            events: Vec::new(),
             runtime: Handle::current(),
         })
     }

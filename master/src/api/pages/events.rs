@@ -10,6 +10,7 @@ use meros_web::{Page, cells, show};
 
 use super::context::{Context, framework_link};
 use super::{frameworks, tasks};
+use crate::history::status_message;
 
 enum Event<'a> {
     Task(&'a Task, &'a Status),
@@ -73,7 +74,7 @@ fn is_found(cx: &Context, event: &Event<'_>) -> bool {
 fn row(cx: &Context, at: Timestamp, event: &Event<'_>) -> Vec<Markup> {
     let (kind, subject, what, message) = match *event {
         Event::Task(task, status) => {
-            ("Task", tasks::link(task), show::task_state(status.state()), tasks::message(status))
+            ("Task", tasks::link(task), show::task_state(status.state()), status_message(status))
         }
         Event::Agent(id, what) => ("Agent", cx.agent_link(id), what.into(), String::new()),
         Event::Framework(it, what) => ("Framework", framework_link(it), what.into(), String::new()),

@@ -12,6 +12,7 @@ mod charts;
 mod events;
 mod files;
 mod frameworks;
+mod history;
 mod maintenance;
 mod masters;
 mod objects;
@@ -42,7 +43,7 @@ use warp::reply::Response;
 use super::context::Api;
 use crate::paths::Route;
 use context::{Context, busy};
-use remote::Remote;
+pub(super) use remote::Remote;
 
 /// Frameworks whose own pages are in the navigation, unless they are forwarded.
 const NEIGHBOURS_MAX: usize = 5;
@@ -90,6 +91,7 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
         "/ui/agents" => agents::list,
         "/ui/agent" => agents::show,
         "/ui/events" => events::list,
+        "/ui/history" => history::list,
         "/ui/frameworks" => frameworks::list,
         "/ui/framework" => frameworks::show,
         "/ui/maintenance" => maintenance::list,
@@ -106,9 +108,13 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
         "" | "/ui" | "/ui/search" => Remote::fetch(&api, &request).await,
         _ => Remote::default(),
     };
+    let events = match request.path.trim_end_matches('/') {
+        "/ui/history" => crate::history::read(&api, &request).await?,
+        _ => Vec::new(),
+    };
     let permit = RENDERING.acquire().await;
     let mut cx = Context::read(api, request).await?;
-    cx.remote = remote;
+    (cx.remote, cx.events) = (remote, events);
     let rendered = run_at_low_priority(move || {
         let _permit = permit;
         site(&cx).respond(&page(&cx), began.elapsed())

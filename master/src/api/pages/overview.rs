@@ -10,6 +10,7 @@ use meros_web::{Link, Page, cells, show};
 
 use super::context::Context;
 use super::{agents, attention, charts, frameworks, live, ports, tasks};
+use crate::history::status_message;
 
 const FAILURES_SHOWN: usize = 5;
 
@@ -81,7 +82,7 @@ fn failures(cx: &Context) -> Markup {
             cells![
                 tasks::link(task),
                 show::state(&show::task_state(task.state)),
-                show::list(task.statuses.last().map(tasks::message)),
+                show::list(task.statuses.last().map(status_message)),
                 cx.agent_link(&task.agent),
                 show::list(tasks::changed_at(task).map(show::time)),
             ]

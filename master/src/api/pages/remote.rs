@@ -19,16 +19,16 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 const JOB_PAGES_MAX: usize = 20;
 
 #[derive(Default)]
-pub(super) struct Remote {
+pub(crate) struct Remote {
     /// As in `/v2/statuses`.
-    pub(super) apps: Vec<Value>,
-    pub(super) jobs: Vec<Value>,
+    pub(crate) apps: Vec<Value>,
+    pub(crate) jobs: Vec<Value>,
     /// What couldn't be read, and why.
     failures: Vec<(&'static str, String)>,
 }
 
 impl Remote {
-    pub(super) async fn fetch(api: &Api, request: &Request) -> Self {
+    pub(crate) async fn fetch(api: &Api, request: &Request) -> Self {
         let apps = async {
             let mut all = get(api, request, MARATHON, "/v2/statuses").await?;
             Ok(take_list(&mut all, "statuses"))
@@ -52,11 +52,11 @@ impl Remote {
         Self { apps: take("Apps", apps), jobs: take("Jobs", jobs), failures }
     }
 
-    pub(super) fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.failures.is_empty()
     }
 
-    pub(super) fn notices(&self) -> Markup {
+    pub(crate) fn notices(&self) -> Markup {
         html! { @for (what, why) in &self.failures { p.notice.warn { (what) " can't be read: " (why) } } }
     }
 }

@@ -88,7 +88,7 @@ pub(super) fn show(cx: &Context) -> Page {
             cells![
                 show::state(&show::task_state(status.state())),
                 show::time(status.timestamp()),
-                message(status)
+                crate::history::status_message(status)
             ]
         },
     );
@@ -199,13 +199,4 @@ pub(super) fn link(task: &Task) -> Link {
 
 pub(super) fn changed_at(task: &Task) -> Option<Timestamp> {
     task.statuses.last().map(Status::timestamp)
-}
-
-/// The status's message, or else its reason.
-pub(super) fn message(status: &Status) -> String {
-    let status = task_status(status);
-    let reason = status
-        .reason
-        .map(|_| show::constant(status.reason().as_str_name().trim_start_matches("REASON_")));
-    status.message.filter(|text| !text.is_empty()).or(reason).unwrap_or_default()
 }

@@ -1,9 +1,10 @@
-//! `meros events`: one feed from the streams of the master, Marathon and the batch framework.
+//! `meros events`: one feed from the streams of the master, Marathon and the batch framework, or the masters' history.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use meros_api::history::{Event, History};
 use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::streams::{Events, Records};
@@ -26,6 +27,9 @@ pub(crate) struct Flags {
     /// Only events whose subject contains this, such as an app's id
     #[arg(value_name = "TEXT", default_value = "")]
     filter: String,
+    /// Instead of following, print the changes and the ends of tasks of the last 2h, or since 2027-01-31
+    #[arg(long, value_name = "SPAN|TIME", conflicts_with = "from")]
+    since: Option<String>,
     /// The roles to listen to. Default: the master, and the frameworks that answer
     #[arg(long, value_delimiter = ',', value_name = "ROLE,...")]
     from: Vec<Source>,
@@ -50,9 +54,12 @@ enum Stream {
 }
 
 /// An event's kind of subject, the subject, what happened, and a message.
-type Summary<'a> = (&'static str, String, &'a str, &'a str);
+type Summary<'a> = (&'a str, String, &'a str, &'a str);
 
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
+    if let Some(since) = &flags.since {
+        return print_history(&flags, since).await;
+    }
     let all = [
         (Source::Master, Api::master(&flags.cluster.master)),
         (Source::Marathon, Api::marathon(&flags.cluster.marathon)),
@@ -77,6 +84,52 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     try_join_all(followers).await.map(drop)
 }
 
+async fn print_history(flags: &Flags, since: &str) -> Result<(), Failure> {
+    let path = meros_web::url("/history", &[("since", since)]);
+    let History { events } = match Api::master(&flags.cluster.master).get(&path).await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
+            return Err(Failure::new(
+                "the leading master has no history: it runs a release before 0.4.0",
+            ));
+        }
+        read => read?,
+    };
+    let is_wanted =
+        |it: &&Event| flags.wants(&it.subject) || it.principal.as_ref() == Some(&flags.filter);
+    for event in events.iter().filter(is_wanted) {
+        let by = event.principal.iter().map(|it| format!("by {it}"));
+        let message = Vec::from_iter(by.chain([event.message.clone()])).join("  ");
+        flags.print(
+            &event.time,
+            (&event.kind, event.subject.clone(), &event.event, &message),
+            || json!(event),
+        )?;
+    }
+    Ok(())
+}
+
+impl Flags {
+    fn wants(&self, subject: &str) -> bool {
+        tasks::has_part(subject, &self.filter) || tasks::id_matches(subject, &self.filter)
+    }
+
+    fn print(
+        &self,
+        time: &str,
+        (kind, subject, what, message): Summary<'_>,
+        data: impl FnOnce() -> Value,
+    ) -> Result<(), Failure> {
+        let line = if self.format.is_data() {
+            self.format.compact(&data())
+        } else {
+            let subject = if self.format.is_wide() { subject } else { tasks::short_name(&subject) };
+            let line = format!("{time}  {kind:10}  {what:10}  {subject}  {message}");
+            format!("{}\n", escape(line.trim_end()))
+        };
+        raw::print(line.as_bytes())
+    }
+}
+
 async fn follow(
     flags: &Flags,
     source: Source,
@@ -90,25 +143,18 @@ async fn follow(
     };
     loop {
         while let Some(event) = api.unless_silent(stream.next()).await.flatten() {
-            let is_wanted = |it: &Summary<'_>| {
-                tasks::has_part(&it.1, &flags.filter) || tasks::id_matches(&it.1, &flags.filter)
-            };
-            let Some((kind, subject, what, message)) = summarise(&event).filter(is_wanted) else {
+            let Some((kind, subject, what, message)) =
+                summarise(&event).filter(|it| flags.wants(&it.1))
+            else {
                 continue;
             };
             let (time, what) = (Clock::start().now().wall.to_string(), what.to_lowercase());
-            let line = if flags.format.is_data() {
-                flags.format.compact(&json!({
+            flags.print(&time, (kind, subject.clone(), &what, message), || {
+                json!({
                     "time": time, "kind": kind, "subject": subject, "event": what,
                     "message": message, "original": event,
-                }))
-            } else {
-                let subject =
-                    if flags.format.is_wide() { subject } else { tasks::short_name(&subject) };
-                let line = format!("{time}  {kind:10}  {what:10}  {subject}  {message}");
-                format!("{}\n", escape(line.trim_end()))
-            };
-            raw::print(line.as_bytes())?;
+                })
+            })?;
         }
         errln!("warning: lost {}; events are missing until it is back", api.address());
         stream = loop {
