@@ -62,6 +62,11 @@ enum Verb {
     /// Follow a changed address of this host. systemd runs it at each boot
     #[command(hide = true)]
     FollowAddress(setup::FollowAddress),
+    /// Upgrade this host alone, if `meros upgrade` can't: from release 0.3.0, or without an agent
+    UpgradeHost(setup::UpgradeHost),
+    /// Do one step of `meros upgrade` on this host. Its agent runs it
+    #[command(hide = true, subcommand, name = meros_agent::upgrade_step::VERB)]
+    UpgradeStep(setup::UpgradeStep),
     /// Run a master; list, change, back up or restore the masters
     Master(Box<MasterLine>),
     /// Run an agent on this host; list, show, label, drain or remove agents
@@ -186,6 +191,8 @@ fn main() -> ExitCode {
         Verb::Init(flags) => carry_out(setup::init(*flags)),
         Verb::Join(flags) => carry_out(setup::join(*flags)),
         Verb::FollowAddress(flags) => carry_out(setup::follow_address(flags)),
+        Verb::UpgradeHost(flags) => carry_out(setup::upgrade_host(flags)),
+        Verb::UpgradeStep(step) => carry_out(setup::upgrade_step(step)),
         Verb::Leave(flags) => carry_out(setup::leave(flags)),
         Verb::Master(master) => {
             let MasterLine { flags, vault, programs } = *master;

@@ -83,6 +83,7 @@ pub(crate) async fn agent(
     if let Some(role) = node_role {
         // Only this tells the hosts of `init` and `join` of all releases from others.
         config.keeps_id_after_reboot = true;
+        config.upgrades_host = true;
         let mut all = config.attributes.to_protos();
         all.retain(|it| it.name() != "node.role");
         all.extend(

@@ -71,6 +71,8 @@ pub struct Config {
     pub reconfiguration: ReconfigurationPolicy,
     /// Whether anything may have changed after a reboot.
     pub keeps_id_after_reboot: bool,
+    /// Whether its program has the [command](crate::upgrade_step) that upgrades this host.
+    pub upgrades_host: bool,
     /// What is done with the tasks of an earlier agent.
     pub recover: Recover,
     /// How long tasks are kept alive without an agent.
@@ -190,6 +192,7 @@ impl TryFrom<Flags> for Config {
                 .map_err(|error| bad("default-role", error))?,
             reconfiguration: flags.reconfiguration_policy,
             keeps_id_after_reboot: false,
+            upgrades_host: false,
             recover: flags.recover,
             recovery_timeout: span("recovery-timeout", &flags.recovery_timeout)?,
             on_shutdown: OnShutdown::Keep,

@@ -27,6 +27,7 @@ pub mod resources;
 pub mod run;
 pub mod simulate;
 mod simulation;
+pub mod upgrade_step;
 mod usage;
 
 #[cfg(test)]

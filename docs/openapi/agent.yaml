@@ -61,6 +61,33 @@ paths:
       responses:
         '200': {description: The work has ended, content: {application/json: {schema: {}}}}
         default: {$ref: '#/components/responses/Error'}
+  /sessions/upgrade:
+    get:
+      operationId: showInstallation
+      summary: What the host has installed, and what its roles run. 501 unless `meros init` or `join` has made the host
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/Installation'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      operationId: sendPackage
+      summary: Have the host check a binary or a Debian package, and keep it. 409 if it refuses, and 423 while it is busy
+      parameters:
+      - {name: sha256, in: query, required: true, schema: {type: string}, description: 'The digest of the body, in lower-case hexadecimal'}
+      requestBody:
+        content: {application/vnd.meros.package: {}}
+      responses:
+        '200': {description: Nothing is installed yet, content: {application/json: {schema: {$ref: '#/components/schemas/Installation'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: restartRole
+      summary: Restart a role, unless it works with the installed program. 409 if the host refuses, and 423 while it is busy
+      parameters:
+      - {name: role, in: query, required: true, schema: {enum: [master, agent, marathon, batch, gateway]}}
+      - {name: sha256, in: query, schema: {type: string}, description: 'First install the kept package, which must have this digest'}
+      - {name: timeout, in: query, schema: {type: string, default: 2mins}, description: 'How long the host waits for the role, up to an hour'}
+      responses:
+        '200': {description: 'The step has begun, and ends when the host is no longer busy', content: {application/json: {schema: {$ref: '#/components/schemas/Installation'}}}}
+        default: {$ref: '#/components/responses/Error'}
   /sessions/copy-out:
     post:
       operationId: copyOut
@@ -154,6 +181,35 @@ components:
     volumeSession: {name: id, in: query, required: true, schema: {type: string}, description: '`volumes`, a dot, and a new name for the session'}
     volume: {name: name, in: query, required: true, schema: {type: string}, description: "The volume's name"}
     grant: {name: grant, in: query, required: true, schema: {type: string}, description: "From the master's `GET /objects/volumes/NAME?grant=AGENT`"}
+  schemas:
+    Installation:
+      type: object
+      required: [roles, busy]
+      properties:
+        program:
+          description: The installed program; null if it doesn't run
+          anyOf: [{$ref: '#/components/schemas/Program'}, {type: 'null'}]
+        package:
+          type: [object, 'null']
+          description: The latest one that the host has accepted
+          properties:
+            sha256: {type: string}
+            program: {$ref: '#/components/schemas/Program'}
+            installed: {type: boolean}
+        roles:
+          type: array
+          items:
+            type: object
+            properties:
+              role: {type: string}
+              state: {type: string, description: '`current` if its process runs the installed program, `outdated` or `down`'}
+              failure: {type: [string, 'null'], description: Why its latest restart has failed}
+        busy: {type: boolean, description: Whether the host is checking a package or restarting a role}
+    Program:
+      type: object
+      properties:
+        release: {type: string}
+        cluster_version: {type: integer, description: The latest version of a cluster that it can run}
   responses:
     Session:
       description: ProcessIO messages in RecordIO, as for LAUNCH_NESTED_CONTAINER_SESSION. STDOUT has the data, and STDERR says why the

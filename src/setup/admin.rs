@@ -4,7 +4,7 @@ use std::path::Path;
 
 use meros_access::api_token;
 use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RecoveryKeyOrder};
-use meros_cli::{Api, Failure, join_token};
+use meros_cli::{Api, Failure, join_token, upgrade};
 use meros_master::backup::RecoveryKey;
 use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
@@ -47,6 +47,10 @@ impl Admin {
 
     pub(super) async fn masters(&self) -> Result<Masters, Failure> {
         self.api.get("/masters").await
+    }
+
+    pub(super) async fn cluster_version(&self) -> Result<u32, Failure> {
+        upgrade::cluster_version(&self.api).await
     }
 
     /// `order` is `transfer` or `remove`.

@@ -76,16 +76,20 @@ impl Mark {
 
 /// Keeps other commands from changing the host for as long as the result lives.
 pub(super) fn take(command: &str) -> Result<File, Failure> {
+    try_take(command)?.ok_or_else(|| {
+        Failure::new("another `meros init`, `join`, `leave` or `upgrade` is at work on this host")
+    })
+}
+
+/// The same, but `None` if another command is at work.
+pub(super) fn try_take(command: &str) -> Result<Option<File>, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::new(format!("`meros {command}` needs root"))
             .hint("use sudo; `meros dev` runs a cluster for trying things without it"));
     }
     rustix::process::umask(Mode::from_raw_mode(0o022));
     fs::create_dir_all(DATA).map_err(at(DATA))?;
-    let lock = try_lock(&Path::new(DATA).join("setup.lock"))?;
-    lock.ok_or_else(|| {
-        Failure::new("another `meros init`, `join` or `leave` is at work on this host")
-    })
+    try_lock(&Path::new(DATA).join("setup.lock"))
 }
 
 /// `None` if another process has the lock.

@@ -13,6 +13,7 @@ mod flags;
 mod start;
 
 mod leave;
+mod upgrade;
 
 mod address;
 mod admin;
@@ -37,3 +38,4 @@ pub(crate) use leave::leave;
 pub(crate) use ports::Ports;
 pub(crate) use start::{follow_address, init, join};
 pub(crate) use supervisor::enter_if_supervised;
+pub(crate) use upgrade::{UpgradeHost, UpgradeStep, upgrade_host, upgrade_step};

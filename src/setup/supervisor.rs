@@ -82,6 +82,25 @@ pub(super) fn running() -> Result<Option<Pid>, Failure> {
     pid.map(Some).ok_or_else(|| at(&path)("it has no process id"))
 }
 
+/// The file that a running supervisor starts, also if that was replaced since.
+pub(super) fn program_of(supervisor: Pid) -> Result<PathBuf, Failure> {
+    let link = format!("/proc/{}/exe", supervisor.as_raw_nonzero());
+    let path = fs::read_link(&link).map_err(at(&link))?;
+    let replaced = path.to_str().and_then(|it| it.strip_suffix(" (deleted)")).map(PathBuf::from);
+    Ok(replaced.unwrap_or(path))
+}
+
+/// The role's latest process below a running supervisor. A gateway has two while it is replaced.
+pub(super) fn process_of(supervisor: Pid, role: Role) -> Result<Option<Pid>, Failure> {
+    let list = format!("/proc/{0}/task/{0}/children", supervisor.as_raw_nonzero());
+    let children = fs::read_to_string(&list).map_err(at(&list))?;
+    let has_role = |child: &&str| {
+        let line = fs::read(format!("/proc/{child}/cmdline")).unwrap_or_default();
+        line.split(|byte| *byte == 0).nth(1) == Some(role.name().as_bytes())
+    };
+    Ok(children.split_whitespace().rfind(has_role).and_then(|it| Pid::from_raw(it.parse().ok()?)))
+}
+
 fn pid_file() -> PathBuf {
     Path::new(DATA).join("supervisor.pid")
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use meros_cli::Failure;
+use rustix::process::Pid;
 
 use super::host::{self, Mark, at};
 use super::role::Role;
@@ -34,9 +35,14 @@ pub(super) fn is_running() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
+/// Whether the units are those of the Debian package.
+pub(super) fn is_packaged() -> bool {
+    Path::new(PACKAGED).exists()
+}
+
 /// Fails if a service couldn't run this program.
 pub(super) fn check_program() -> Result<(), Failure> {
-    if Path::new(PACKAGED).exists() { Ok(()) } else { program().map(drop) }
+    if is_packaged() { Ok(()) } else { program().map(drop) }
 }
 
 fn program() -> Result<String, Failure> {
@@ -55,7 +61,7 @@ fn program() -> Result<String, Failure> {
 
 /// Makes sure that the units of `roles` exist and read their settings, and that no other role starts at boot.
 pub(super) fn prepare(roles: &[Role]) -> Result<(), Failure> {
-    if Path::new(PACKAGED).exists() {
+    if is_packaged() {
         remove_own_units()?;
         systemctl(&["disable", "meros.target"])?;
     } else {
@@ -89,6 +95,23 @@ pub(super) fn start(role: Role) -> Result<(), Failure> {
     let is_fine = !mark.is_set() && is_active(role)?;
     systemctl(&[if is_fine { "start" } else { "restart" }, &unit])?;
     mark.clear()
+}
+
+/// Has the gateway start its successor.
+pub(super) fn reload_gateway() -> Result<(), Failure> {
+    systemctl(&["reload", &unit(Role::Gateway)]).map(drop)
+}
+
+/// The role's main process, if it has one.
+pub(super) fn process_of(role: Role) -> Result<Option<Pid>, Failure> {
+    Ok(property(&unit(role), "MainPID")?.parse().ok().and_then(Pid::from_raw))
+}
+
+/// The file that the role's unit starts.
+pub(super) fn program_of(role: Role) -> Result<PathBuf, Failure> {
+    let command = property(&unit(role), "ExecStart")?;
+    let path = command.split(' ').find_map(|it| it.strip_prefix("path="));
+    path.map(PathBuf::from).ok_or_else(|| Failure::new(format!("{} starts nothing", unit(role))))
 }
 
 /// The end of the role's log, if it has refused to start.
@@ -132,7 +155,7 @@ pub(super) fn stop(role: Role) -> Result<(), Failure> {
 
 /// Undoes [`prepare`].
 pub(super) fn clean_up() -> Result<(), Failure> {
-    if Path::new(PACKAGED).exists() {
+    if is_packaged() {
         systemctl(&["disable", "meros.target"])?;
     }
     remove_own_units()?;

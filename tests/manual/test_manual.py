@@ -229,6 +229,8 @@ class Manual(unittest.TestCase):
             api(name, query=f"id={executors[0]['container']}.session&path=stdout&port=80", refused=403)
         for name in ("exportVolume", "importVolume"):
             api(name, query="id=volumes.session&name=a&grant=a", refused=403)
+        for name in ("showInstallation", "sendPackage", "restartRole"):
+            api(name, query="sha256=a&role=agent", refused=501)
         api("receiveVolume", query="namespace=a&name=a&copy=a", refused=401)
         api.remaining_reads()
         self.assertEqual(api.unused, set())

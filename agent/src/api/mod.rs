@@ -27,6 +27,7 @@ mod sessions;
 mod target;
 pub(crate) mod tokenless;
 mod transfers;
+mod upgrade;
 mod viewer;
 mod volume_moves;
 mod volumes;
@@ -96,6 +97,7 @@ pub(crate) struct Api {
     /// `None` for simulated agents.
     volumes: Option<Arc<Volumes>>,
     registration: watch::Receiver<Option<Registration>>,
+    upgrades_host: bool,
 }
 
 /// A request. Its body is read once its caller is authenticated.
@@ -144,6 +146,7 @@ impl Api {
             plugins: meros_plugin_host::Host::default(),
             volumes: None,
             registration: watch::channel(None).1,
+            upgrades_host: false,
         }
     }
 
@@ -195,6 +198,10 @@ impl Api {
 
     pub(crate) fn with_volumes(self, volumes: Arc<Volumes>) -> Self {
         Self { volumes: Some(volumes), ..self }
+    }
+
+    pub(crate) fn upgrading(self, upgrades_host: bool) -> Self {
+        Self { upgrades_host, ..self }
     }
 
     /// The answer to a request; never an error, since a caller must get something.
@@ -294,6 +301,7 @@ impl Api {
             Route::SessionsCopyIn | Route::SessionsCopyOut | Route::SessionsPort => {
                 Box::pin(self.transfer(route.last_segment(), request)).await?
             }
+            Route::SessionsUpgrade => Box::pin(self.upgrade(request)).await?,
             Route::SessionsVolumeIn | Route::SessionsVolumeOut => {
                 Box::pin(self.copy_volume(route.last_segment(), request)).await?
             }

@@ -32,6 +32,7 @@ meros_runtime::routes! {
         SessionsCopyIn = "/sessions/copy-in",
         SessionsCopyOut = "/sessions/copy-out",
         SessionsPort = "/sessions/port",
+        SessionsUpgrade = "/sessions/upgrade",
         SessionsVolumeIn = "/sessions/volume-in",
         SessionsVolumeOut = "/sessions/volume-out",
         VolumesIncoming = "/volumes/incoming",
@@ -39,7 +40,7 @@ meros_runtime::routes! {
 }
 
 impl Route {
-    /// Whether it reaches into a container or a volume.
+    /// Whether it reaches into a container, a volume or the host.
     pub(super) fn is_session(self) -> bool {
         self.path().starts_with("/sessions/")
     }

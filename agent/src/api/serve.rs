@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream};
 use http::{HeaderMap, Method, StatusCode};
 use meros_agent_storage::volumes::MOVE_MEDIA_TYPE;
+use meros_api::upgrades::PACKAGE_MEDIA_TYPE;
 use meros_proto::caller::Caller;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::http::{BodyError, Query, accepts_gzip, read_body};
@@ -91,8 +92,9 @@ fn request(
     body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send + 'static,
     stopping: CancellationToken,
 ) -> Request {
+    let streamed = [RECORDIO, MOVE_MEDIA_TYPE, PACKAGE_MEDIA_TYPE];
     let (unread, records) =
-        if headers.get("content-type").is_some_and(|it| it == RECORDIO || it == MOVE_MEDIA_TYPE) {
+        if headers.get("content-type").is_some_and(|given| streamed.iter().any(|it| given == it)) {
             (None, Some(Records::new(body)))
         } else {
             let headers = headers.clone();

@@ -251,6 +251,7 @@ async fn run_role(
         .reporting(gc_metrics, recovery_began.elapsed())
         .fetching(features.fetches.clone())
         .forwarding(syslog)
+        .upgrading(config.upgrades_host)
         .with_plugins(features.programs.clone())
         .with_volumes(Arc::clone(&features.volumes));
     let serving = listeners.serve(

@@ -22,6 +22,7 @@ pub mod previews;
 pub mod services;
 pub mod sessions;
 pub mod space;
+pub mod upgrades;
 pub mod usage;
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     agents, apps, backups, gateways, history, hosts, jobs, masters, networks, offers, plugins,
-    previews, services, sessions, space, usage,
+    previews, services, sessions, space, upgrades, usage,
 };
 
 fn description(role: &str) -> Value {
@@ -164,6 +164,7 @@ fn bodies_of_backups_are_as_described() {
 fn bodies_of_hosts_are_as_described() {
     check::<hosts::PullEvent>("agent", "/components/schemas/PullEvent");
     check::<hosts::DockerVolume>("agent", &answer("get", "/docker-volume"));
+    check::<upgrades::Installation>("agent", &answer("get", upgrades::PATH));
 }
 
 #[test]

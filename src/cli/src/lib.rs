@@ -13,7 +13,7 @@ mod commands;
 pub mod grammar;
 mod verb;
 
-pub use commands::{completion, join_token};
+pub use commands::{completion, join_token, upgrade};
 pub use meros_cli_apps::app::Definitions;
 pub use meros_cli_objects::{context, login};
 pub use meros_cli_shared::client::addresses::Cluster;

@@ -74,7 +74,7 @@ pub(crate) enum Verb {
     Host(host::Verb),
     /// Print the commands with which hosts join the cluster
     JoinToken(join_token::Flags),
-    /// Show what an upgrade of Meros waits for, or finalize it
+    /// Upgrade Meros on all hosts, while tasks keep running; finalize an upgrade
     Upgrade(upgrade::Flags),
     /// Schedule maintenance of machines, take them down and bring them back up
     #[command(subcommand)]

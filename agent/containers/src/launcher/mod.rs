@@ -8,4 +8,4 @@ pub mod client;
 pub mod spawn;
 pub mod watch;
 
-pub use meros_launcher::{main, take_short_turns};
+pub use meros_launcher::{build, main, take_short_turns};

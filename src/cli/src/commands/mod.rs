@@ -14,7 +14,7 @@ pub(crate) mod plugin;
 pub(crate) mod roles;
 pub(crate) mod status;
 mod theft;
-pub(crate) mod upgrade;
+pub mod upgrade;
 pub(crate) mod version;
 pub(crate) mod weights;
 pub(crate) mod why;

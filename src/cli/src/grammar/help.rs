@@ -22,7 +22,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Settings of workloads", &["secret", "config", "volume", "backup", "network"]),
     ("HTTPS", &["route", "domain", "certificate", "acme", "gateway"]),
-    ("Set-up", &["init", "join", "join-token", "leave", "host", "upgrade"]),
+    ("Set-up", &["init", "join", "join-token", "leave", "host", "upgrade", "upgrade-host"]),
     (
         "Cluster",
         &[

@@ -24,7 +24,7 @@ impl Masters {
     ) -> Result<T, Failure> {
         let bearer = token.map(|it| format!("Bearer {it}"));
         let headers = &Vec::from_iter(bearer.as_deref().map(|it| ("Authorization", it)));
-        self.send(&Request { method: Method::GET, path, headers, body: String::new() }).await
+        self.send(&Request { method: Method::GET, path, headers, body: "".into() }).await
     }
 
     pub(super) async fn post<T: DeserializeOwned>(
@@ -33,8 +33,8 @@ impl Masters {
         order: &Order,
     ) -> Result<T, Failure> {
         let headers = &[("Content-Type", "application/json")];
-        self.send(&Request { method: Method::POST, path, headers, body: json!(order).to_string() })
-            .await
+        let body = json!(order).to_string().into();
+        self.send(&Request { method: Method::POST, path, headers, body }).await
     }
 
     async fn send<T: DeserializeOwned>(&self, request: &Request<'_>) -> Result<T, Failure> {

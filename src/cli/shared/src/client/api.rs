@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use meros_access::Audience;
 use meros_proto::error_code::ErrorCode;
@@ -295,7 +296,7 @@ impl Api {
         let authorization = self.authorization().await;
         let headers = &headers(&[("Accept", "text/event-stream")], authorization.as_deref());
         self.servers
-            .send_once(&Request { method: Method::GET, path, headers, body: String::new() })
+            .send_once(&Request { method: Method::GET, path, headers, body: "".into() })
             .await
             .ok()
     }
@@ -324,7 +325,7 @@ impl Api {
         let authorization = self.authorization().await;
         let (headers, body) = (
             &headers(&json, authorization.as_deref()),
-            body.map(Value::to_string).unwrap_or_default(),
+            body.map(Value::to_string).unwrap_or_default().into(),
         );
         let exchange = async {
             let answer = self.open(&Request { method, path, headers, body }).await?;
@@ -350,11 +351,11 @@ impl Api {
         method: Method,
         path: &str,
         headers: &[(&str, &str)],
-        body: String,
+        body: impl Into<Bytes>,
     ) -> Result<Streaming, Failure> {
         let authorization = self.authorization().await;
         let headers = &self::headers(headers, authorization.as_deref());
-        self.open(&Request { method, path, headers, body }).await
+        self.open(&Request { method, path, headers, body: body.into() }).await
     }
 
     async fn open(&self, request: &Request<'_>) -> Result<Streaming, Failure> {

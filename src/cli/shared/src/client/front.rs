@@ -72,7 +72,7 @@ async fn forwards(servers: &Servers, default: &str) -> bool {
     if matches!(Credential::chosen(), Some(Credential::Token(_) | Credential::Key(_))) {
         return true;
     }
-    let ping = Request { method: Method::GET, path: "/ping", headers: &[], body: String::new() };
+    let ping = Request { method: Method::GET, path: "/ping", headers: &[], body: "".into() };
     match tokio::time::timeout(PROBE_TIMEOUT, servers.send_once(&ping)).await {
         Ok(Ok(answer)) if answer.header(FORWARDS_HEADER).is_some() => true,
         // A leader at the default address, as in `meros dev`, needs no detour.

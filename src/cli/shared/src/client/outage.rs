@@ -27,6 +27,6 @@ pub async fn outlast<T>(mut read: impl AsyncFnMut() -> Result<T, Failure>) -> Re
     }
 }
 
-pub(crate) fn is_outage(failure: &Failure) -> bool {
+pub fn is_outage(failure: &Failure) -> bool {
     !failure.is_answer() || PASSING.iter().any(|it| failure.has_status(*it))
 }

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use meros_proto::error_code::{ERROR_HEADER, ErrorCode};
 use meros_runtime::host_name;
 use meros_runtime::sync::lock;
@@ -16,6 +17,8 @@ use meros_sdk::http::{HttpClient, HttpError, Limits, Method, Response, StatusCod
 
 /// Longer than Marathon's default `--leader-timeout`.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a command with a token waits for a server that is being restarted.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between the probes of a server whose answer is awaited.
@@ -39,6 +42,8 @@ pub struct Servers {
     probe_path: &'static str,
     /// The server that answered last, and when.
     heard: RefCell<Option<(String, Instant)>>,
+    /// How long they may refuse connections. Without a token, that usually means that there is no cluster.
+    patience: Duration,
 }
 
 /// Whether a server has to answer a probe before it gets a request.
@@ -52,7 +57,7 @@ pub struct Request<'a> {
     pub method: Method,
     pub path: &'a str,
     pub headers: &'a [(&'a str, &'a str)],
-    pub body: String,
+    pub body: Bytes,
 }
 
 /// Why a request failed.
@@ -84,6 +89,7 @@ impl Servers {
             bases: RefCell::new(bases),
             probe_path,
             heard: RefCell::default(),
+            patience: if gets_token { RESTART_TIMEOUT } else { Duration::ZERO },
         }
     }
 
@@ -125,6 +131,9 @@ impl Servers {
         loop {
             match self.send_once(request).await {
                 Err(error) if error.is_election(request) && began.elapsed() < ELECTION_TIMEOUT => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                Err(error) if error.is_restart(request) && began.elapsed() < self.patience => {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 // They may only be slow.
@@ -257,6 +266,15 @@ impl Servers {
 }
 
 impl SendError {
+    fn is_restart(&self, request: &Request<'_>) -> bool {
+        match self {
+            Self::Unreachable(error) if error.is_untrusted() => false,
+            Self::Unreachable(HttpError::Connect { .. }) => true,
+            Self::Unreachable(HttpError::Broken { .. }) => request.method.is_safe(),
+            _ => false,
+        }
+    }
+
     fn is_election(&self, request: &Request<'_>) -> bool {
         match self {
             Self::Unreachable(_) => false,

@@ -1,8 +1,6 @@
-//! `meros upgrade`: shows what an upgrade waits for, and finalizes it.
+//! `--status` and `--finalize`: what the leading master knows of an upgrade.
 
-use clap::ArgGroup;
 use meros_api::masters::{FinalizeOrder, Pending, Upgrade};
-use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::facts;
@@ -10,40 +8,36 @@ use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::table::Table;
 use meros_objects::Spec;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
+use meros_proto::cluster_version::ClusterVersion;
 use meros_sdk::http::{Method, StatusCode};
 use meros_web::attention::{self, Problem};
 use serde_json::{Value, json};
 
-#[derive(Debug, clap::Args)]
-#[command(group(ArgGroup::new("step").required(true).args(["status", "finalize"])))]
-pub(crate) struct Flags {
-    /// Show which processes aren't upgraded yet, and which features wait for --finalize
-    #[arg(long)]
-    status: bool,
-    /// Let all roles use this release's formats. After that, the previous release can't be started again
-    #[arg(long)]
-    finalize: bool,
-    /// Finalize although agents, gateways or frameworks are absent or run another release
-    #[arg(long, conflicts_with = "status")]
-    force: bool,
-    #[command(flatten)]
-    cluster: Cluster,
-    #[command(flatten)]
-    format: Format,
+pub(super) async fn finalize(master: &Api, force: bool) -> Result<(), Failure> {
+    let order = json!(FinalizeOrder { force });
+    master.call(Method::POST, "/masters/finalize", Some(&order)).await.map(drop).map_err(explain)
 }
 
-pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
-    let master = Api::master(&flags.cluster.master);
-    if flags.finalize {
-        let order = json!(FinalizeOrder { force: flags.force });
-        master.call(Method::POST, "/masters/finalize", Some(&order)).await.map_err(explain)?;
-    }
-    let upgrade: Upgrade = master.get("/masters/upgrade").await.map_err(explain)?;
-    match flags.format.is_data() {
-        true => flags.format.print(&json!(upgrade)),
+pub(super) async fn show(master: &Api, format: &Format) -> Result<(), Failure> {
+    let upgrade = read(master).await?.ok_or_else(too_old)?;
+    match format.is_data() {
+        true => format.print(&json!(upgrade)),
         false => print(upgrade),
     }
     Ok(())
+}
+
+/// `None` if the leading master runs a release before 0.4.0.
+pub(super) async fn read(master: &Api) -> Result<Option<Upgrade>, Failure> {
+    match master.get("/masters/upgrade").await {
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// The version that decides which formats the cluster's roles store.
+pub async fn cluster_version(master: &Api) -> Result<u32, Failure> {
+    Ok(read(master).await?.map_or(ClusterVersion::LAST_AUTOMATIC.0, |it| it.version))
 }
 
 /// What `meros status` says of an upgrade that isn't finalized.
@@ -54,10 +48,14 @@ pub(crate) async fn problem(master: &Api) -> Option<Problem> {
     attention::of_upgrade(&versions[0]["status"])
 }
 
+fn too_old() -> Failure {
+    Failure::new("the leading master runs a release before 0.4.0")
+        .hint("upgrade the masters first, with `meros upgrade`")
+}
+
 fn explain(failure: Failure) -> Failure {
     if failure.has_status(StatusCode::NOT_FOUND) {
-        Failure::new("the leading master runs a release before 0.4.0")
-            .hint("upgrade the masters first")
+        too_old()
     } else if failure.has_status(StatusCode::CONFLICT) {
         failure.hint("`meros upgrade --status` lists them; --force waits only for the masters")
     } else {

@@ -1,0 +1,41 @@
+//! The file of `--package`.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use bytes::Bytes;
+use meros_api::upgrades::PACKAGE_BYTES_MAX;
+use meros_cli_shared::failure::Failure;
+use ring::digest::{SHA256, digest};
+
+pub(super) struct PackageFile {
+    /// Without its folder.
+    pub(super) name: String,
+    pub(super) bytes: Bytes,
+    pub(super) sha256: String,
+}
+
+impl PackageFile {
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let bytes = read_package(path)?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        Ok(Self { name, sha256: sha256(&bytes), bytes: bytes.into() })
+    }
+}
+
+pub fn read_package(path: &Path) -> Result<Vec<u8>, Failure> {
+    let failed = |why: String| Failure::new(format!("--package {}: {why}", path.display()));
+    let mut bytes = Vec::new();
+    let read = |file: File| file.take(PACKAGE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
+    match File::open(path).and_then(read).map_err(|error| failed(error.to_string()))? {
+        0 => Err(failed("it is empty".to_owned())),
+        1..=PACKAGE_BYTES_MAX => Ok(bytes),
+        _ => Err(failed(format!("it has over {} MiB", PACKAGE_BYTES_MAX >> 20))),
+    }
+}
+
+/// As `sha256sum` prints it.
+pub fn sha256(bytes: &[u8]) -> String {
+    hex::encode(digest(&SHA256, bytes))
+}

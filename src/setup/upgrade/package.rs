@@ -1,0 +1,144 @@
+//! Checks a binary or a Debian package, keeps it beside the program, and later installs it.
+//!
+//! ```text
+//! PROGRAM.staged                  what was checked, and isn't installed yet
+//! PROGRAM.previous                the binary that the latest installation has replaced
+//! /etc/meros/cluster/package.json see `Record`
+//! ```
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use meros_agent::launcher::build;
+use meros_api::upgrades::{Package, Program};
+use meros_cli::Failure;
+use meros_cli::upgrade::sha256;
+use meros_runtime::whole_file;
+use serde::{Deserialize, Serialize};
+use tokio::process::Command;
+
+use super::program::{self, run};
+use super::target::Target;
+use crate::setup::host::{self, at};
+
+/// Says which package a file came from.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    sha256: String,
+    program: Program,
+    /// Identifies the staged file, or the program that it has become. Once neither exists, the record is void.
+    build: String,
+}
+
+/// The package that the host has accepted last, unless its file was replaced since.
+pub(super) fn latest(target: &Target) -> Option<Package> {
+    let Record { sha256, program, build } =
+        serde_json::from_slice(&fs::read(record_file()).ok()?).ok()?;
+    let is_it = |file: &Path| build::of(file).is_ok_and(|it| it == build);
+    let installed = is_it(&target.program);
+    (installed || is_it(&staged(target))).then_some(Package { sha256, program, installed })
+}
+
+/// Keeps `bytes` for [`install`], if the host can run what they contain.
+pub(super) async fn stage(target: &Target, bytes: &[u8]) -> Result<Package, Failure> {
+    let digest = sha256(bytes);
+    if let Some(known) = latest(target).filter(|it| it.sha256 == digest) {
+        return Ok(known);
+    }
+    // Beside the program, files can be run and renamed. The name is fixed, so that crashes leave only one.
+    let scratch = beside(target, "unchecked");
+    let clear = || drop(fs::remove_dir_all(&scratch));
+    clear();
+    fs::create_dir(&scratch).map_err(at(&scratch))?;
+    let checked = check_and_keep(target, bytes, &scratch).await;
+    clear();
+    let (program, file) = checked?;
+    remember(digest, program, &file)?;
+    latest(target).ok_or_else(|| at(file)("it has been replaced"))
+}
+
+/// Returns what the package is, and the file that has it now.
+async fn check_and_keep(
+    target: &Target,
+    bytes: &[u8],
+    scratch: &Path,
+) -> Result<(Program, PathBuf), Failure> {
+    let received = scratch.join("received");
+    whole_file::replace(&received, bytes, 0o755).map_err(at(&received))?;
+    let binary = match bytes.starts_with(b"!<arch>\ndebian-binary") {
+        true => unpack(&received, scratch).await?,
+        false if target.is_packaged() => {
+            return Err(Failure::new("this host has the Debian package, so it needs a .deb"));
+        }
+        false => received.clone(),
+    };
+    let contents = fs::read(&binary).map_err(at(&binary))?;
+    if !program::is_whole(&contents) {
+        return Err(Failure::new("it is neither a whole binary for Linux nor a Debian package"));
+    }
+    let program = program::identify(&binary).await?;
+    if !target.is_packaged() && fs::read(&target.program).is_ok_and(|it| it == contents) {
+        host::remove_file(&staged(target))?;
+        return Ok((program, target.program.clone()));
+    }
+    let (kept, staged) = (if target.is_packaged() { received } else { binary }, staged(target));
+    let keep = || fs::File::open(&kept)?.sync_all().and_then(|()| fs::rename(&kept, &staged));
+    keep().map_err(at(&staged))?;
+    Ok((program, staged))
+}
+
+/// Returns the path of the package's program.
+async fn unpack(package: &Path, scratch: &Path) -> Result<PathBuf, Failure> {
+    let name = run(Command::new("dpkg-deb").arg("--field").arg(package).arg("Package")).await?;
+    if name.trim_ascii() != b"meros" {
+        return Err(Failure::new("it is the Debian package of another program"));
+    }
+    let root = scratch.join("root");
+    run(Command::new("dpkg-deb").arg("--extract").arg(package).arg(&root)).await?;
+    Ok(root.join("usr/bin/meros"))
+}
+
+/// Makes the [`latest`] package the host's program. That restarts nothing.
+pub(super) async fn install(target: &Target, package: Package) -> Result<(), Failure> {
+    let (staged, previous) = (staged(target), beside(target, "previous"));
+    if package.installed {
+        return Ok(());
+    }
+    if target.is_packaged() {
+        run(Command::new("dpkg").args(["--install", "--force-confold"]).arg(&staged)).await?;
+        remember(package.sha256, package.program, &target.program)?;
+        return host::remove_file(&staged);
+    }
+    host::remove_file(&previous)?;
+    // The operator may have lost the program, and some file systems have no links.
+    let _ = fs::hard_link(&target.program, &previous);
+    let renamed = fs::rename(&staged, &target.program);
+    renamed.and_then(|()| whole_file::sync_folder(&target.program)).map_err(at(&target.program))
+}
+
+/// Installs the program of this process. Returns false if that is the installed one.
+pub(super) fn install_own(target: &Target) -> Result<bool, Failure> {
+    let own = fs::read("/proc/self/exe").map_err(at("/proc/self/exe"))?;
+    if fs::read(&target.program).is_ok_and(|it| it == own) {
+        return Ok(false);
+    }
+    whole_file::replace(&target.program, &own, 0o755).map_err(at(&target.program))?;
+    Ok(true)
+}
+
+fn remember(sha256: String, program: Program, file: &Path) -> Result<(), Failure> {
+    let record = Record { sha256, program, build: build::of(file).map_err(at(file))? };
+    host::write(&record_file(), &serde_json::json!(record).to_string(), 0o600)
+}
+
+fn record_file() -> PathBuf {
+    host::file("package.json")
+}
+
+fn staged(target: &Target) -> PathBuf {
+    beside(target, "staged")
+}
+
+fn beside(target: &Target, suffix: &str) -> PathBuf {
+    target.program.with_added_extension(suffix)
+}
