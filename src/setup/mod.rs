@@ -1,7 +1,8 @@
 //! `meros init`, `join` and `leave`: configure and start the roles of one host, and undo that.
 //!
 //! Start at [`start`]. It has [`plan`] derive each [`role`]'s settings, stores them with [`host`], has [`services`] run
-//! the roles, and asks the cluster through [`admin`] for what only it can give. No role knows of any of this.
+//! the roles, and asks the cluster through [`admin`] for what only it can give. No role knows of any of this,
+//! but that an agent passes the steps of an [`upgrade`] on.
 //!
 //! The settings are variables, stored beside the operator's own. The package's units or a small supervisor read
 //! both. Requests to the cluster use the local master's key.

@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use meros_api::masters::{Master, Masters};
 use meros_api::upgrades::{Installation, PACKAGE_MEDIA_TYPE, PATH};
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::client::outage::outlast;
+
 use meros_cli_shared::cluster::agents::{Agent, Agents, State};
 use meros_cli_shared::failure::Failure;
 use meros_sdk::http::{Method, StatusCode};
@@ -130,8 +130,7 @@ pub(super) async fn release_of(api: &Api) -> String {
 }
 
 async fn ask(agent: Agent) -> Result<(Agent, String, Option<Installation>), Failure> {
-    let installation = outlast(async || installation_of(&agent).await).await;
-    let installation = installation.map_err(|it| it.about(&agent.hostname))?;
+    let installation = installation_of(&agent).await.map_err(|it| it.about(&agent.hostname))?;
     let release = release_of(&agent.api()).await;
     Ok((agent, release, installation))
 }

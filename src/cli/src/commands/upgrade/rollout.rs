@@ -10,6 +10,7 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::outage::is_outage;
 use meros_cli_shared::cluster::agents::{Agent, Agents};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::print::with_progress;
 use meros_cli_shared::output::terminal::escape;
 use meros_runtime::clock::Clock;
 use meros_runtime::whole_file;
@@ -66,7 +67,7 @@ pub(super) async fn run(master: &Api, flags: &Flags) -> Result<bool, Failure> {
     for (number, step) in steps.iter().enumerate() {
         let (role, host) = (escape(step.role), escape(step.host.name()));
         errln!("[{}/{}] restarting {role} on {host}", number + 1, steps.len());
-        rollout.take(step).await.map_err(|failure| {
+        with_progress("waiting for it", rollout.take(step)).await.map_err(|failure| {
             failure.about(step.host.name()).hint(
                 "nothing else was restarted since. Repeat this command to go on, or go back with the previous \
                  release's --package",
