@@ -242,3 +242,14 @@ class Upgrades(UnderLoad):
             wait_until_ready(three, 2)
             self.assertEqual(steps(self.upgrade(package)), [("agent", "3")])
             self.assert_all_run(self.second)
+
+    def test_a_host_that_was_set_up_by_hand_is_named(self):
+        one = self.one
+        with self.logs_on_failure():
+            shutil.copy(self.first, program(one))
+            one.start("master", f"{program(one)} master")
+            one.start("agent", f"{program(one)} agent --master {one.address}:{PORT} --containerizers mesos")
+            eventually(one, f"{MEROS} agents | grep active")
+            self.assert_refused(one, self.line(f"--package {self.second}"), "it was set up by hand")
+            self.assert_refused(one, f"upgrade-host --package {self.second}", "hasn't set this host up")
+            shell(f"cmp {self.first} {program(one)}")

@@ -77,7 +77,8 @@ async fn check_and_keep(
         return Err(Failure::new("it is neither a whole binary for Linux nor a Debian package"));
     }
     let program = program::identify(&binary).await?;
-    if !target.is_packaged() && fs::read(&target.program).is_ok_and(|it| it == contents) {
+    let is_same = fs::read(&target.program).is_ok_and(|it| it == contents);
+    if is_same && (!target.is_packaged() || has_installed_version(&received).await?) {
         host::remove_file(&staged(target))?;
         return Ok((program, target.program.clone()));
     }
@@ -89,13 +90,24 @@ async fn check_and_keep(
 
 /// Returns the path of the package's program.
 async fn unpack(package: &Path, scratch: &Path) -> Result<PathBuf, Failure> {
-    let name = run(Command::new("dpkg-deb").arg("--field").arg(package).arg("Package")).await?;
-    if name.trim_ascii() != b"meros" {
+    if field(package, "Package").await? != b"meros" {
         return Err(Failure::new("it is the Debian package of another program"));
     }
     let root = scratch.join("root");
     run(Command::new("dpkg-deb").arg("--extract").arg(package).arg(&root)).await?;
     Ok(root.join("usr/bin/meros"))
+}
+
+/// Whether dpkg has completely installed the version that this Debian package has.
+async fn has_installed_version(package: &Path) -> Result<bool, Failure> {
+    let query = ["--show", "--showformat=${db:Status-Status} ${Version}", "meros"];
+    let installed = run(Command::new("dpkg-query").args(query)).await?;
+    Ok(installed.strip_prefix(b"installed ") == Some(&field(package, "Version").await?))
+}
+
+async fn field(package: &Path, name: &str) -> Result<Vec<u8>, Failure> {
+    let line = run(Command::new("dpkg-deb").arg("--field").arg(package).arg(name)).await?;
+    Ok(line.trim_ascii().to_vec())
 }
 
 /// Makes the [`latest`] package the host's program. That restarts nothing.

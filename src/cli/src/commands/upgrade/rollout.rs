@@ -44,6 +44,11 @@ pub(super) async fn run(master: &Api, flags: &Flags) -> Result<bool, Failure> {
     let package = package.as_ref();
     let Hosts { mut hosts, manual, absent } = read_hosts(master, flags).await?;
     if let Some(package) = package {
+        errln!(
+            "checking {}, which has the SHA-256 digest {}",
+            escape(&package.name),
+            package.sha256
+        );
         send_to_all(&mut hosts, package, flags.timeout).await?;
     }
     let program = plan::program_of(&hosts, package.is_some())?;
@@ -69,7 +74,7 @@ pub(super) async fn run(master: &Api, flags: &Flags) -> Result<bool, Failure> {
         errln!("[{}/{}] restarting {role} on {host}", number + 1, steps.len());
         with_progress("waiting for it", rollout.take(step)).await.map_err(|failure| {
             failure.about(step.host.name()).hint(
-                "nothing else was restarted since. Repeat this command to go on, or go back with the previous \
+                "no further role was restarted. Repeat this command to go on, or go back with the previous \
                  release's --package",
             )
         })?;
@@ -144,7 +149,10 @@ async fn back_up(master: &Api, folder: &Path) -> Result<(), Failure> {
 
 fn warn_of_others(manual: &[&ManualHost], absent: &[Agent]) {
     for host in manual {
-        errln!("note: {} has this release already, and wasn't restarted", escape(&host.name));
+        errln!(
+            "note: {} has this release already, and wasn't restarted: it takes no orders",
+            escape(&host.name)
+        );
     }
     for agent in absent {
         errln!(
