@@ -10,7 +10,6 @@ mod admission;
 mod config;
 mod run;
 
-mod allowed_hosts;
 mod context;
 mod document;
 mod master;

@@ -1,14 +1,11 @@
 //! The flags for notifications, under Chronos's names, and the checks that depend on them.
 
-use lettre::message::Mailbox;
 use meros_batch_core::Refusal;
 use meros_batch_core::notices::Recipient;
 use meros_batch_core::spec::Notify;
-use reqwest::Url;
-
-use crate::allowed_hosts::{AllowedHost, Destination};
-
-const RECIPIENT_BYTES_MAX: usize = 2_048;
+use meros_notify::{
+    AllowedHost, BadRecipient, Destination, MailServer, Mailbox, Webhook, parse_mailbox,
+};
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct NotifyFlags {
@@ -78,12 +75,14 @@ impl NotifyFlags {
     /// Checks the recipients of a job.
     pub(crate) fn check_job(&self, notify: &Notify) -> Result<(), Refusal> {
         for (index, url) in notify.webhooks.iter().enumerate() {
-            self.webhook(url)
-                .map_err(|why| Refusal::invalid(&format!("/notify/webhooks({index})"), &why))?;
+            self.webhook(url).map_err(|why| {
+                Refusal::invalid(&format!("/notify/webhooks({index})"), &why.to_string())
+            })?;
         }
         for (index, address) in notify.mail.iter().enumerate() {
-            self.mailbox(address)
-                .map_err(|why| Refusal::invalid(&format!("/notify/mail({index})"), why))?;
+            self.mailbox(address).map_err(|why| {
+                Refusal::invalid(&format!("/notify/mail({index})"), &why.to_string())
+            })?;
         }
         Ok(())
     }
@@ -98,25 +97,24 @@ impl NotifyFlags {
         all.into_iter().filter_map(|(to, flag, url)| Some((to, flag, url.as_deref()?)))
     }
 
-    pub(crate) fn webhook(&self, url: &str) -> Result<(Url, Destination), String> {
-        let url = Url::parse(url)
-            .ok()
-            .filter(|_| is_short_line(url))
-            .ok_or("must be a URL of up to 2,048 bytes, such as https://example.com/hook")?;
-        let destination = Destination::of_url(&url)?;
-        destination.check(&self.notify_hosts)?;
-        Ok((url, destination))
+    pub(crate) fn webhook(&self, url: &str) -> Result<Webhook, BadRecipient> {
+        let webhook: Webhook = url.parse()?;
+        webhook.destination.check(&self.notify_hosts)?;
+        Ok(webhook)
     }
 
-    pub(crate) fn mailbox(&self, address: &str) -> Result<Mailbox, &'static str> {
-        self.mail_server.as_ref().ok_or("no mail is sent without --mail-server")?;
-        is_short_line(address)
-            .then(|| address.parse().ok())
-            .flatten()
-            .ok_or("must be a mail address, such as ops@example.com")
+    pub(crate) fn mailbox(&self, address: &str) -> Result<Mailbox, BadRecipient> {
+        self.mail_server.as_ref().ok_or(BadRecipient::NoMailServer)?;
+        parse_mailbox(address)
     }
-}
 
-fn is_short_line(text: &str) -> bool {
-    text.len() <= RECIPIENT_BYTES_MAX && !text.contains(char::is_control)
+    pub(crate) fn mail_server(&self, own_name: &str) -> Option<MailServer> {
+        Some(MailServer {
+            destination: self.mail_server.clone()?,
+            from: self.mail_from.clone()?,
+            login: self.mail_user.clone().zip(self.mail_password.clone()),
+            has_tls_port: self.mail_ssl,
+            own_name: own_name.to_owned(),
+        })
+    }
 }

@@ -4,6 +4,7 @@ use meros_batch_core::Job;
 use meros_batch_core::calendar::iso_text;
 use meros_batch_core::notices::{Notice, Recipient};
 use meros_batch_core::spec::{Dialect, JobEvent};
+use meros_notify::chat_text;
 use serde_json::{Value, json};
 
 use crate::chronos;
@@ -54,11 +55,7 @@ impl Message {
     }
 
     pub(super) fn to_json(&self, notice: &Notice, job: Option<&Job>) -> Value {
-        // Chat servers show `text`, and would interpret these characters in a task's message.
-        let text = format!("{}: {}", self.subject, self.text)
-            .replace('&', "&amp;")
-            .replace('<', "&lt;")
-            .replace('>', "&gt;");
+        let text = chat_text(&format!("{}: {}", self.subject, self.text));
         match notice.to {
             Recipient::Slack | Recipient::Mattermost => json!({"text": text}),
             Recipient::ChronosHttp => self.to_chronos_json(notice, job),

@@ -10,21 +10,21 @@ use meros_runtime::tls::public::Trust;
 
 /// When a connection is encrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Encryption {
+pub(crate) enum Encryption {
     Never,
     FromTheStart,
     StartTls,
 }
 
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     Smtp(smtp::Error),
     Certificate(rustls::Error),
 }
 
 /// lettre takes no verifier, so the certificates are checked after the handshake, which has proved that the server
 /// holds their key. Until then only this host's name is sent.
-pub(super) async fn connect(
+pub(crate) async fn connect(
     (host, addresses): (&str, &[SocketAddr]),
     own_name: &str,
     encryption: Encryption,
@@ -52,16 +52,16 @@ pub(super) async fn connect(
 
 impl Failure {
     /// The code of the server's reply.
-    pub(super) fn status(&self) -> Option<u16> {
+    pub(crate) fn status(&self) -> Option<u16> {
         let Self::Smtp(error) = self else { return None };
         error.status().map(u16::from)
     }
 
-    pub(super) fn is_permanent(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         matches!(self, Self::Smtp(error) if error.is_permanent() || error.is_client())
     }
 
-    pub(super) fn cause(&self) -> &dyn Error {
+    pub(crate) fn cause(&self) -> &dyn Error {
         match self {
             Self::Smtp(error) => error,
             Self::Certificate(error) => error,

@@ -7,12 +7,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use ipnet::IpNet;
-use meros_batch_core::notices::Undelivered;
 use reqwest::Url;
+
+use crate::error::{BadRecipient, SendError};
 
 /// One entry of the flag.
 #[derive(Debug, Clone)]
-pub(crate) struct AllowedHost {
+pub struct AllowedHost {
     pattern: Pattern,
     port: Option<u16>,
 }
@@ -25,25 +26,28 @@ enum Pattern {
 
 /// The host and the port of a receiver.
 #[derive(Debug, Clone)]
-pub(crate) struct Destination {
-    pub(crate) host: String,
+pub struct Destination {
+    pub host: String,
     port: u16,
 }
 
 impl FromStr for AllowedHost {
-    type Err = &'static str;
+    type Err = BadRecipient;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const EXPECTED: &str =
-            "write a name or an address, with or without a port, or a network such as 10.0.0.0/8";
         let text = text.trim();
         if let Ok(network) = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
             return Ok(Self { pattern: Pattern::Network(network), port: None });
         }
-        let (host, port) = split(text).ok_or(EXPECTED)?;
-        let pattern =
-            host.parse::<IpAddr>().map_or(Pattern::Name(host), |ip| Pattern::Network(ip.into()));
-        Ok(Self { pattern, port })
+        let (host, port) = split(text).ok_or(BadRecipient::AllowedHost)?;
+        Ok(Self { pattern: Pattern::of(host), port })
+    }
+}
+
+impl Pattern {
+    fn of(host: String) -> Self {
+        host.parse::<IpAddr>()
+            .map_or(Self::Name(host), |ip| Self::Network(ip.to_canonical().into()))
     }
 }
 
@@ -60,22 +64,27 @@ fn host_of(url: &Url) -> Option<String> {
 }
 
 impl Destination {
-    pub(crate) fn of_url(url: &Url) -> Result<Self, &'static str> {
+    pub(crate) fn of_url(url: &Url) -> Result<Self, BadRecipient> {
         match (url.scheme(), host_of(url), url.port_or_known_default()) {
             ("http" | "https", Some(host), Some(port)) => Ok(Self { host, port }),
-            _ => Err("must begin with http:// or https://"),
+            _ => Err(BadRecipient::Scheme),
         }
     }
 
-    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
+    pub fn parse(text: &str) -> Result<Self, BadRecipient> {
         match split(text.trim()) {
             Some((host, Some(port))) => Ok(Self { host, port }),
-            _ => Err("write HOST:PORT, such as mail.example.com:25"),
+            _ => Err(BadRecipient::Server),
         }
+    }
+
+    /// The entry that allows only this one, for a destination that an operator has chosen.
+    pub fn as_allowed(&self) -> AllowedHost {
+        AllowedHost { pattern: Pattern::of(self.host.clone()), port: Some(self.port) }
     }
 
     /// Refuses what no result of name resolution could allow.
-    pub(crate) fn check(&self, allowed: &[AllowedHost]) -> Result<(), String> {
+    pub fn check(&self, allowed: &[AllowedHost]) -> Result<(), BadRecipient> {
         let is_possible = match self.host.parse() {
             Ok(ip) => self.allows(allowed, ip),
             Err(_) => self
@@ -85,7 +94,7 @@ impl Destination {
         if is_possible {
             Ok(())
         } else {
-            Err(format!("{}:{} is not in --notify-hosts", self.host, self.port))
+            Err(BadRecipient::NotAllowed { host: self.host.clone(), port: self.port })
         }
     }
 
@@ -93,18 +102,14 @@ impl Destination {
     pub(crate) async fn resolve(
         &self,
         allowed: &[AllowedHost],
-    ) -> Result<Vec<SocketAddr>, Undelivered> {
-        self.check(allowed).map_err(Undelivered::Permanent)?;
+    ) -> Result<Vec<SocketAddr>, SendError> {
+        self.check(allowed)?;
         let found = tokio::net::lookup_host((&*self.host, self.port)).await;
-        let found =
-            found.map_err(|error| Undelivered::Temporary(format!("{}: {error}", self.host)))?;
+        let found = found.map_err(|error| SendError::temporary(&self.host, &error))?;
         let addresses: Vec<_> =
             found.filter(|address| self.allows(allowed, address.ip())).collect();
         if addresses.is_empty() {
-            return Err(Undelivered::Permanent(format!(
-                "no address of {} is in --notify-hosts",
-                self.host
-            )));
+            return Err(BadRecipient::NoAllowedAddress(self.host.clone()).into());
         }
         Ok(addresses)
     }
