@@ -160,6 +160,8 @@ impl Quotas {
             for finding in sample.findings.iter().take(FINDINGS_MAX) {
                 own.add_finding(agent, hostname, finding);
             }
+            let disks = sample.filling_disks.iter().take(FINDINGS_MAX);
+            own.problems.extend(disks.map(|disk| of_filling_disk(hostname, disk)));
         }
         own.problems.sort_by(|a, b| (&a.name, &a.detail).cmp(&(&b.name, &b.detail)));
         own
@@ -319,6 +321,24 @@ impl Quotas {
     }
 }
 
+/// Only those who see all of `default` learn of it, since the path may be that of any namespace's volume.
+fn of_filling_disk(hostname: &str, disk: &link::FillingDisk) -> Problem {
+    let outlook = match disk.seconds_left {
+        Some(left) => {
+            format!("will be full in {} h at the rate of the last hours", left.div_ceil(3_600))
+        }
+        None => "is nearly full".to_owned(),
+    };
+    let free = amount(disk.free_mib);
+    Problem {
+        name: hostname.to_owned(),
+        state: "disk filling".to_owned(),
+        detail: format!("the disk with {:.200} {outlook}: {free:.0} MiB are free", disk.path),
+        namespace: DEFAULT_NAMESPACE.to_owned(),
+        agent_id: None,
+    }
+}
+
 /// Turns enforcement on, unless the cluster has a policy or can't store one.
 pub(super) async fn create_first_policy(objects: &Objects) {
     let policy = QuotaPolicy { enforce: true };
@@ -387,6 +407,22 @@ mod tests {
         assert_eq!(quotas.policy_of("c").volumes["v"].size_mib, Some(200.0));
         assert_eq!(quotas.volumes[0].disk, 250.0);
         assert_eq!(quotas.policy_of("d"), Policy { enforce: true, ..Policy::default() });
+    }
+
+    #[test]
+    fn a_filling_disk_is_a_problem_of_its_host() {
+        let disk =
+            link::FillingDisk { path: "/data".into(), free_mib: 900.0, seconds_left: Some(4_000) };
+        let sample = AgentSamples { filling_disks: vec![disk], ..AgentSamples::default() };
+        let cluster = Cluster { hostnames: [("a", "node1")].into(), ..Cluster::default() };
+        let (stored, samples) =
+            (Stored::of(&Table::default()), [("a".to_owned(), Arc::new(sample))]);
+        let quotas = Quotas::survey(&cluster, &stored, &BTreeMap::new(), &samples.into());
+        let [Problem { name, state, detail, .. }] = &quotas.problems[..] else {
+            panic!("{quotas:?}")
+        };
+        assert_eq!([name, state], ["node1", "disk filling"]);
+        assert!(detail.starts_with("the disk with /data will be full in 2 h"), "{detail}");
     }
 
     #[test]

@@ -18,9 +18,10 @@ use meros_agent_core::Input;
 use meros_agent_core::limits::disk::{
     Cause, Count, Disk, Judge, Kind, Quota, Size, Space, Verdict,
 };
+use meros_agent_core::limits::forecast::{Filling, Forecast};
 use meros_agent_core::limits::{Eviction, Exhausted};
 use meros_agent_core::view::View;
-use meros_link::usage::{Finding, Policy, VolumeSample};
+use meros_link::usage::{FillingDisk, Finding, Policy, VolumeSample};
 use meros_proto::ids::ContainerId;
 use meros_proto::task_state::is_terminal;
 use meros_runtime::task_output;
@@ -81,6 +82,7 @@ impl DiskWatch {
     /// Works until the agent stops.
     pub async fn run(self) -> Option<()> {
         let mut counter = Counter::default();
+        let (started, mut forecast) = (Instant::now(), Forecast::default());
         loop {
             // Before the view, which may lack the containers that start after it.
             let writers = self.limits.lock().gates.writers();
@@ -103,7 +105,8 @@ impl DiskWatch {
             };
             counter = back;
             let took = began.elapsed();
-            self.publish(&outcome, &policy);
+            let filling = forecast.judge(started.elapsed(), &outcome.count.disks);
+            self.publish(&outcome, &policy, counter.describe_disks(&filling));
             self.end_writers(&outcome, &mut counter).await;
             self.update_gates(&outcome, &view, &writers);
             if self.settings.enforced {
@@ -134,8 +137,8 @@ impl DiskWatch {
         }
     }
 
-    fn publish(&self, outcome: &Outcome, policy: &Policy) {
-        let mut counted = Counted::default();
+    fn publish(&self, outcome: &Outcome, policy: &Policy, filling_disks: Vec<FillingDisk>) {
+        let mut counted = Counted { filling_disks, ..Counted::default() };
         for (space, place) in outcome.count.spaces.iter().zip(&outcome.places) {
             let bytes = space.size.bytes;
             for writer in space.writers.iter().filter(|_| space.kind.is_of_task()) {
@@ -238,6 +241,18 @@ impl Counter {
         }
         let verdict = self.judge.judge(&count);
         Outcome { consumers, places, count, verdict }
+    }
+
+    fn describe_disks(&self, filling: &[Filling]) -> Vec<FillingDisk> {
+        let describe = |Filling { device, left }: &Filling| {
+            let (path, disk) = self.disks.get(device)?;
+            Some(FillingDisk {
+                path: path.display().to_string(),
+                free_mib: disk.free.bytes as f64 / MIB,
+                seconds_left: left.map(|it| it.as_secs()),
+            })
+        };
+        filling.iter().filter_map(describe).collect()
     }
 
     fn replace_places(&mut self, places: BTreeMap<PathBuf, Place>) {

@@ -52,6 +52,7 @@ impl Limits {
             namespaces: namespaces.collect(),
             volumes: counted.volumes.iter().take(VOLUMES_MAX).cloned().collect(),
             findings: [findings, counted.shortages.clone()].concat(),
+            filling_disks: counted.filling_disks.clone(),
             ..AgentSamples::default()
         }
     }

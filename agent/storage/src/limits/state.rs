@@ -10,7 +10,7 @@ use meros_agent_base::mailbox::Mailbox;
 use meros_agent_base::work_dir;
 use meros_agent_core::Input;
 use meros_agent_core::limits::Eviction;
-use meros_link::usage::{Finding, Policy, VolumeSample};
+use meros_link::usage::{FillingDisk, Finding, Policy, VolumeSample};
 use meros_proto::ids::ContainerId;
 use meros_runtime::sync::lock;
 use tracing::{info, warn};
@@ -53,6 +53,7 @@ pub(super) struct Counted {
     pub(super) volumes: Vec<VolumeSample>,
     /// The largest directory of each disk that is short.
     pub(super) shortages: Vec<Finding>,
+    pub(super) filling_disks: Vec<FillingDisk>,
 }
 
 impl Limits {
