@@ -16,7 +16,7 @@ use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
 
 const PAUSED: &str =
-    "backups, scheduled jobs and ACME orders are paused until `meros master resume`";
+    "backups, scheduled jobs, alerts and ACME orders are paused until `meros master resume`";
 
 /// Arguments of `meros master backup`.
 #[derive(Debug, clap::Args)]

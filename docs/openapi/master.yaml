@@ -511,6 +511,16 @@ paths:
           description: OK
           content: {application/json: {schema: {type: object, properties: {ended: {type: boolean}}}}}
         default: {$ref: '#/components/responses/Error'}
+  /alerts/test:
+    post:
+      operationId: testReceiver
+      summary: Send a receiver of alerts a test message, and wait until it has taken it. If it doesn't, the answer is 409
+      parameters:
+        - {name: name, in: query, required: true, schema: {type: string}}
+        - {name: namespace, in: query, schema: {type: string}, description: 'Without one, it is a receiver of the cluster'}
+      responses:
+        '204': {description: The receiver has taken it}
+        default: {$ref: '#/components/responses/Error'}
   /backups/run:
     parameters:
       - {$ref: '#/components/parameters/backup'}

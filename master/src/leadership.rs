@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use meros_access::Guard;
+use meros_master_alerts::Alerts;
 use meros_master_backup::scheduled::Backups;
 use meros_master_core::{Answer, Config as CoreConfig, FaultDomain, Input, Master, TrustOrder};
 use meros_master_gateway as gateway;
@@ -49,6 +50,7 @@ use tonic::service::Routes;
 use tracing::{info, warn};
 
 use crate::agents::AgentLinkService;
+use crate::api::attention::AlertSource;
 use crate::api::subscriptions::Subscriptions;
 use crate::api::views::{ViewSource, Views};
 use crate::api::{self, Api};
@@ -210,7 +212,9 @@ fn start_features(
         namespaces: NamespaceFeed::new(term.objects.clone(), runner.inbox()),
         networks: Networks::start(term, config.network_pool.clone()),
         backups: Backups::start(term, Arc::clone(&secrets)),
+        alerts: Alerts::new(term, Arc::clone(&secrets)),
     });
+    api.alerts.lead(AlertSource::new(&api));
     secrets.lead(Arc::<Api>::downgrade(&api));
     term.spawn(Arc::clone(&api.namespaces).run());
     term.spawn(dead_masters::remove_replaced(Arc::clone(term), config.dead_master_timeout));

@@ -48,6 +48,7 @@ meros_runtime::routes! {
         AgentsDrain = "/agents/drain",
         AgentsDrains = "/agents/drains",
         AgentsLabels = "/agents/labels",
+        AlertsTest = "/alerts/test",
         AuthCanI = "/auth/can-i",
         AuthWhoami = "/auth/whoami",
         Gateways = "/gateways",

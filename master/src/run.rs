@@ -259,6 +259,9 @@ async fn run_role(
     let now = Clock::start().now();
     let id = MasterId::parse(&node.id().to_string()).expect("a number is a valid id");
     let identity = Arc::new(config.identity(id, bound.address.port(), now.wall));
+    let groups = [node.status(), store.node().status()];
+    let quorum =
+        meros_master_alerts::watch_quorum(Arc::clone(&secrets), Arc::clone(&identity), groups);
     let (leader, leader_address) = watch::channel(None);
     let agents = AgentHandler::Redirect(leader_address.clone());
     let standby = Standby {
@@ -286,7 +289,7 @@ async fn run_role(
     let in_registry = raft::look_for_peers(node.clone(), config.peers.clone());
     let in_store = raft::look_for_peers(store.node(), config.peers.clone());
     let serving_endpoints = AbortOnDropHandle::new(spawn(async {
-        tokio::join!(hub, relay, copies, in_registry, in_store);
+        tokio::join!(hub, relay, copies, in_registry, in_store, quorum);
     }));
     let admission =
         Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints, Arc::clone(&history));

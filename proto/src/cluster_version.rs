@@ -36,6 +36,8 @@ pub enum Gate {
     HostPolicy,
     /// An authority can be replaced so that its certificates stop working.
     StolenAuthority,
+    /// What needs attention is sent to receivers.
+    Alerts,
 }
 
 /// Something was asked for that has to wait until the upgrade is finalized.
@@ -83,6 +85,7 @@ impl Gate {
         Self::ProviderOptions,
         Self::HostPolicy,
         Self::StolenAuthority,
+        Self::Alerts,
     ];
 
     /// The first version that allows it.
@@ -103,6 +106,7 @@ impl Gate {
             Self::ProviderOptions => "trusted addresses or device clients of identity providers",
             Self::HostPolicy => "fast replacement of dead hosts",
             Self::StolenAuthority => "way to shut out a stolen server",
+            Self::Alerts => "alerts",
         }
     }
 }

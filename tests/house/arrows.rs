@@ -31,6 +31,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("meros-restic", &["meros-objects", "meros-proto"]),
     ("meros-vault", &["meros-plugin-api", "meros-runtime"]),
     ("meros-runtime", &["meros-proto"]),
+    ("meros-notify", &["meros-proto", "meros-runtime"]),
     ("meros-services", &["meros-proto"]),
     (
         "meros-agent-services",
@@ -80,6 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "meros-api",
             "meros-batch-core",
+            "meros-notify",
             "meros-objects",
             "meros-placement",
             "meros-plugin-api",
@@ -236,11 +238,29 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-volumes",
         ],
     ),
+    ("meros-master-alerts-core", &["meros-objects", "meros-proto"]),
+    (
+        "meros-master-alerts",
+        &[
+            "meros-access",
+            "meros-master-alerts-core",
+            "meros-master-secrets",
+            "meros-master-term",
+            "meros-notify",
+            "meros-objects",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-runtime",
+            "meros-web",
+        ],
+    ),
     (
         "meros-master",
         &[
             "meros-access",
             "meros-api",
+            "meros-master-alerts",
+            "meros-notify",
             "meros-master-backup",
             "meros-master-core",
             "meros-master-gateway",

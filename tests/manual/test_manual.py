@@ -253,6 +253,7 @@ class Manual(unittest.TestCase):
         api("orderVolumeCopy", {"step": "purge", "id": "a"}, refused=409)
         # No task is in a network.
         api("explainConnection", query="from=/a&to=/b&port=80", refused=404)
+        api("testReceiver", query="name=missing", refused=404)
         api("runBackup", query="name=missing", refused=404)
         api("verifyBackup", query="name=missing", refused=404)
         api("listSnapshots", query="name=missing", refused=404)

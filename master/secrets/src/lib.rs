@@ -28,6 +28,7 @@
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
 mod changes;
+mod credentials;
 mod delivery;
 mod grants;
 mod handle;
@@ -38,6 +39,7 @@ mod upkeep;
 mod usage;
 mod volumes;
 
+pub use credentials::remove_credentials;
 pub use delivery::Delivery;
 pub use handle::{Parts, Secrets};
 pub use keys::are_keys_intact;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use meros_proto::ids::AgentId;
 use meros_proto::services::{Heartbeat, Update, WatchRequest};
 use meros_runtime::sync::lock;
-use meros_services::liveness::{FAILED_MAX, Liveness, Report};
+use meros_services::liveness::{Brake, FAILED_MAX, Liveness, Report};
 use meros_services::{Applied, Table};
 use meros_web::Changes;
 use prost::Message;
@@ -138,6 +138,10 @@ impl Heartbeats {
 
     pub(super) fn reports(&self) -> Vec<Report> {
         self.liveness.reports().filter(|_| self.leading.is_some()).collect()
+    }
+
+    pub(super) fn brake(&self) -> Option<Brake> {
+        self.liveness.brake().filter(|_| self.leading.is_some())
     }
 
     pub(super) fn awaited(&self) -> usize {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use meros_proto::services::{Filter, WatchRequest};
 use meros_runtime::spawn::spawn_blocking;
 use meros_services::Entry;
-use meros_services::liveness::Report;
+use meros_services::liveness::{Brake, Report};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -62,6 +62,13 @@ impl Hub {
         let (reply, reports) = oneshot::channel();
         self.send(Order::Reports(reply)).await;
         reports.await.unwrap_or_default()
+    }
+
+    /// Set while so many agents are silent that no host is presumed dead.
+    pub async fn brake(&self) -> Option<Brake> {
+        let (reply, brake) = oneshot::channel();
+        self.send(Order::Brake(reply)).await;
+        brake.await.unwrap_or_default()
     }
 
     /// How many agents' first reports are still to come.

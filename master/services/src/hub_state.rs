@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_proto::services::{Update, WatchRequest};
-use meros_services::liveness::Report;
+use meros_services::liveness::{Brake, Report};
 use meros_services::{Entry, Table};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -27,6 +27,7 @@ pub enum Order {
     List(oneshot::Sender<Vec<Arc<Entry>>>),
     Heartbeats(HeartbeatOrder),
     Reports(oneshot::Sender<Vec<Report>>),
+    Brake(oneshot::Sender<Option<Brake>>),
     Awaited(oneshot::Sender<usize>),
 }
 
@@ -75,6 +76,7 @@ impl HubState {
                 }
                 Order::Heartbeats(order) => self.heartbeats.handle(order, &self.table),
                 Order::Reports(reply) => _ = reply.send(self.heartbeats.reports()),
+                Order::Brake(reply) => _ = reply.send(self.heartbeats.brake()),
                 Order::Awaited(reply) => _ = reply.send(self.heartbeats.awaited()),
                 Order::Unsubscribe(id) => {
                     self.heartbeats.unsubscribed(id);
@@ -97,7 +99,11 @@ impl HubState {
                 Order::Request(id, request) => self.subscribers.request(id, request, &self.table),
                 Order::Unsubscribe(id) => self.subscribers.remove(id),
                 Order::List(reply) => _ = reply.send(self.table.entries().cloned().collect()),
-                Order::Apply(_) | Order::Heartbeats(_) | Order::Reports(_) | Order::Awaited(_) => {}
+                Order::Apply(_)
+                | Order::Heartbeats(_)
+                | Order::Reports(_)
+                | Order::Brake(_)
+                | Order::Awaited(_) => {}
             }
         }
         for _ in 0..HEARTBEAT_TURNS {

@@ -24,7 +24,7 @@ use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use super::legacy::View;
-use super::pages::Remote;
+use super::remote::{Asker, Remote};
 use super::views::ViewRequest;
 use super::{Api, hosts};
 
@@ -68,12 +68,12 @@ static SCRAPING: Semaphore = Semaphore::const_new(2);
 
 pub(super) async fn answer(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
     let permit = SCRAPING.acquire().await;
-    let remote = Remote::fetch(&api, &request).await;
+    let remote = Remote::fetch(&api, Asker::Viewer(&request)).await;
     let sees_cluster = api.guard.permits(&request.caller, METRICS.0, METRICS.1);
     let cluster = if sees_cluster { Some(Cluster::read(&api, &request).await?) } else { None };
     let rendering = run_at_low_priority(move || {
         let (_permit, mut samples) = (permit, Samples::default());
-        samples.add(COMPLETE, &[], flag(remote.is_whole()));
+        samples.add(COMPLETE, &[], flag(remote.failures().next().is_none()));
         remote.apps.iter().for_each(|app| add_app(&mut samples, &api, app));
         remote.jobs.iter().for_each(|job| add_job(&mut samples, &api, job));
         let hosts = cluster.as_ref().map(|it| it.add_hosts(&mut samples)).unwrap_or_default();

@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use meros_master_alerts::Alerts;
 use meros_master_backup::scheduled::Backups;
 use meros_master_core::PatternLimits;
 use meros_master_gateway::Gateways;
@@ -31,6 +32,7 @@ pub(crate) struct Api {
     pub(crate) namespaces: Arc<NamespaceFeed>,
     pub(crate) networks: Arc<Networks>,
     pub(crate) backups: Arc<Backups>,
+    pub(crate) alerts: Arc<Alerts>,
 }
 
 impl Deref for Api {

@@ -16,7 +16,8 @@ use meros_objects::kinds::token::Token;
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_proto::ids::AgentId;
 use meros_proto::time::Timestamp;
-use meros_services::liveness::Report;
+use meros_services::liveness::{Brake, Report};
+use meros_web::attention::{self, Problem};
 use warp::reply::Response;
 
 use crate::api::Api;
@@ -43,8 +44,17 @@ pub(super) async fn answer(api: &Api, request: &Request) -> Result<Response, Rej
         Some("attention") => Vec::new(),
         _ => list(api, request, &snapshot, &reports)?,
     };
-    let hosts = Hosts { hosts, attention: troubles(&snapshot, &reports) };
+    let attention = brake(api).await.into_iter().chain(troubles(&snapshot, &reports)).collect();
+    let hosts = Hosts { hosts, attention };
     Ok(json(request, serde_json::to_vec(&hosts).expect("texts and numbers are JSON")))
+}
+
+/// Set while dead hosts would be replaced, but for the silence of many.
+pub(super) async fn brake(api: &Api) -> Option<Trouble> {
+    let is_on = api.objects.read(|it| it.table.replaces_dead_hosts());
+    let Brake { silent, agents } = api.endpoints.brake().await.filter(|_| is_on)?;
+    let Problem { name, state, detail, .. } = attention::of_brake(silent, agents);
+    Some(Trouble { name, state, detail })
 }
 
 /// What is wrong with the hosts of connected agents.

@@ -16,6 +16,7 @@ mod scheduler_stream;
 pub(crate) mod subscriptions;
 
 mod agent_lifecycle;
+mod agent_states;
 mod auth;
 mod cluster_metrics;
 mod drains;
@@ -42,8 +43,10 @@ mod why_demand;
 mod why_destination;
 mod why_network;
 
+pub(crate) mod attention;
 pub(crate) mod legacy;
 mod pages;
+mod remote;
 pub(crate) mod views;
 
 pub(crate) mod authorize;

@@ -57,6 +57,12 @@ pub(crate) async fn answer(
     Ok(json(&request, text.expect("texts and numbers are JSON")))
 }
 
+/// The hosts without their members. `None` until a new leader has loaded them.
+pub(super) async fn summary(api: &Api) -> Option<shown::Networks> {
+    let picture = api.networks.read(|leader| Picture::of(leader, true)).await.ok()?;
+    Some(picture.render(true, api.objects.read(|it| it.table.encrypts_networks())))
+}
+
 /// Whether an agent lists `name` among the networks of its own, such as bridges and those of its daemon.
 async fn is_on_agents(api: &Api, name: &str) -> Result<bool, Rejection> {
     let Answer::View(snapshot) = api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await?

@@ -60,6 +60,7 @@ async fn answer_other(
         Route::AgentsDrain => drains::start(&api, request).await?,
         Route::AgentsCancelDrain => drains::cancel(&api, request).await?,
         Route::AgentsDrains => drains::list(&api, request).await?,
+        Route::AlertsTest => meros_master_alerts::routes::test(&api.alerts, request).await?,
         Route::AuthWhoami | Route::AuthCanI => super::auth::answer(&api, route, &request)?,
         Route::FilesBrowse | Route::FilesDebug | Route::FilesDownload | Route::FilesRead => {
             files::answer(&api.guard, route, &request).await

@@ -84,6 +84,7 @@ pub(crate) async fn api(runner: &Runner<Input>) -> Api {
         namespaces: NamespaceFeed::new(term.objects.clone(), runner.inbox()),
         networks: Networks::start(&term, None),
         backups: Backups::start(&term, Arc::clone(&secrets)),
+        alerts: meros_master_alerts::Alerts::new(&term, Arc::clone(&secrets)),
         secrets,
         term,
     }

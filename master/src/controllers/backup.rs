@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use meros_master_backup::scheduled::{
-    CREDENTIALS_ID, destination_of, plan_next_run, plan_next_verification,
-};
-use meros_master_secrets::Secrets;
-use meros_master_term::objects::row_of;
+use meros_master_backup::scheduled::{destination_of, plan_next_run, plan_next_verification};
+use meros_master_secrets::{Secrets, remove_credentials};
 use meros_objects::kinds::backup::{Backup, Verification};
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::namespace::Namespace;
@@ -118,18 +115,6 @@ impl Destinations {
             let why = "credentials: a new URL needs a password, and for S3 an access key";
             return old.map(drop).ok_or_else(|| ObjectError::Invalid(why.to_owned()));
         };
-        remove_credentials(transaction, new);
-        let id = uuid::Uuid::new_v4().simple().to_string();
-        let row = row_of(&new.key, &id);
-        let sealed = self.0.seal(transaction.table, &row, credentials.as_bytes())?;
-        transaction.put_row(row, sealed);
-        new.status = json!({CREDENTIALS_ID: id});
-        Ok(())
-    }
-}
-
-fn remove_credentials(transaction: &mut Transaction<'_>, destination: &Object) {
-    if let Some(id) = destination.status[CREDENTIALS_ID].as_str() {
-        transaction.remove_row(row_of(&destination.key, id));
+        self.0.store_credentials(transaction, new, credentials)
     }
 }

@@ -1,6 +1,8 @@
 //! What each kind does when one of its objects is put or removed, one file each.
 
 mod acme;
+mod alert_policy;
+mod alert_receiver;
 mod backup;
 mod certificate;
 mod cluster_version;
@@ -25,6 +27,7 @@ use futures_util::future::BoxFuture;
 use meros_master_secrets::Secrets;
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_master_term::request::SHORT_BODY_BYTES_MAX;
+use meros_objects::kinds::alert_receiver::{ClusterReceiver, Receiver};
 use meros_objects::kinds::backup::{Backup, ClusterBackup};
 use meros_objects::kinds::host_policy::HostPolicy;
 use meros_objects::kinds::quota_policy::QuotaPolicy;
@@ -89,10 +92,22 @@ pub(crate) trait Controller: Send + Sync {
     }
 }
 
+/// Refuses a change while the upgrade that brings `gate` isn't finalized.
+fn require(transaction: &Transaction<'_>, gate: Gate) -> Result<(), ObjectError> {
+    let allowed = transaction.table.cluster_version().require(gate);
+    allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))
+}
+
 pub(crate) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Controller>> {
     let objects = secrets.objects().clone();
     vec![
         // One line for each kind.
+        Box::new(alert_policy::AlertPolicies(Arc::clone(secrets))),
+        Box::new(alert_receiver::Receivers {
+            kind: ClusterReceiver::KIND,
+            secrets: Arc::clone(secrets),
+        }),
+        Box::new(alert_receiver::Receivers { kind: Receiver::KIND, secrets: Arc::clone(secrets) }),
         Box::new(backup::Backups(Backup::KIND)),
         Box::new(backup::Backups(ClusterBackup::KIND)),
         Box::new(backup::Destinations(Arc::clone(secrets))),

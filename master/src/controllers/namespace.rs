@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_master_secrets::Secrets;
+use meros_master_secrets::{Secrets, remove_credentials};
 use meros_master_term::objects::Objects;
 use meros_master_volumes::csi;
 use meros_master_volumes::lifecycle::order_deletion;
@@ -191,6 +191,7 @@ fn remove_one(transaction: &mut Transaction<'_>, name: &str) -> Result<bool, Obj
     }
     csi::rules::check_unused(table, &object.key)?;
     remove_values(transaction, object);
+    remove_credentials(transaction, object);
     transaction.remove(&object.key);
     Ok(true)
 }

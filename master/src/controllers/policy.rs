@@ -3,7 +3,7 @@
 use meros_objects::{Kind, Object};
 use meros_proto::cluster_version::Gate;
 
-use super::{Controller, ObjectError, Transaction};
+use super::{Controller, ObjectError, Transaction, require};
 
 pub(super) struct Policies(pub(super) Kind, pub(super) Gate);
 
@@ -13,7 +13,6 @@ impl Controller for Policies {
     }
 
     fn put(&self, transaction: &mut Transaction<'_>, _: &mut Object) -> Result<(), ObjectError> {
-        let allowed = transaction.table.cluster_version().require(self.1);
-        allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))
+        require(transaction, self.1)
     }
 }

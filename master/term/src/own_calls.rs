@@ -1,23 +1,31 @@
 //! Requests that the leader sends to other roles in its own name.
 
 use http::header;
-use meros_runtime::client::role::{self, Answer};
+use meros_access::Subject;
+use meros_runtime::client::role::{self, Answer, RoleError};
 
 use crate::directory::Route;
 use crate::term::Term;
 
 /// Sends GET to a framework, with the right to read.
 pub async fn ask_as_master(term: &Term, name: &str, path: &str) -> Option<Answer> {
+    let viewer = Subject { grants: vec!["cluster-viewer".to_owned()], ..Subject::key_holder() };
+    ask_as(term, viewer, name, path)?.await.ok()
+}
+
+/// Sends GET to a framework, with the rights of `subject`. `None`: there is no such framework.
+pub fn ask_as(
+    term: &Term,
+    subject: Subject,
+    name: &str,
+    path: &str,
+) -> Option<impl Future<Output = Result<Answer, RoleError>> + use<>> {
     let Route { peer, address, audience } = term.directory.framework(name)?;
     let mut sent = http::Request::get(path).body(role::whole("")).ok()?;
-    let viewer = meros_access::Subject {
-        grants: vec!["cluster-viewer".to_owned()],
-        ..meros_access::Subject::key_holder()
-    };
-    let assertion = term.guard.assertion(audience, &viewer.into_caller(None));
+    let assertion = term.guard.assertion(audience, &subject.into_caller(None));
     sent.headers_mut()
         .extend(assertion.and_then(|it| Some((header::AUTHORIZATION, it.try_into().ok()?))));
-    term.roles.send(&peer, &address, sent).await.ok()
+    Some(term.roles.send(&peer, &address, sent))
 }
 
 /// Sends an agent an order, with all rights.
@@ -29,7 +37,7 @@ pub async fn post_to_agent(
 ) -> Result<Answer, String> {
     let Route { peer, address, audience } = term.directory.agent(term, id).await?;
     let mut sent = http::Request::post(path);
-    let master = meros_access::Subject::key_holder().into_caller(None);
+    let master = Subject::key_holder().into_caller(None);
     if let Some(assertion) = term.guard.assertion(audience, &master) {
         sent = sent.header(header::AUTHORIZATION, assertion);
     }

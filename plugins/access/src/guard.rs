@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use meros_objects::Policy;
+use meros_objects::kinds::alert_receiver::is_receiver;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::authn::{Authenticated, Authenticator, Realm};
 use meros_plugin_api::authz::{Action, Authorizer, CERTIFICATE_CLAIM, Decision, Object};
@@ -129,8 +130,18 @@ impl Guard {
                     && caller.claims.contains_key(CERTIFICATE_CLAIM)
                     && self.authorizer.authorize(caller, action, &object) == Decision::Permit
             }
-            None => self.authorizer.authorize(caller, action, &object) == Decision::Permit,
+            None => self.acls_permit(caller, action, object),
         }
+    }
+
+    fn acls_permit(&self, caller: &Caller, action: Action, object: Object<'_>) -> bool {
+        let may =
+            |action, object| self.authorizer.authorize(caller, action, &object) == Decision::Permit;
+        // ACLs permit what they don't mention, and alerts tell of tasks that they may hide.
+        let tells_of_tasks = matches!(object, Object::Stored { kind, .. } if is_receiver(kind));
+        let sees_all =
+            || may(Action::ViewFramework, Object::Any) && may(Action::ViewTask, Object::Any);
+        may(action, object) && (!tells_of_tasks || sees_all())
     }
 
     /// Whether `caller` may do everything, so that nothing has to be filtered.

@@ -3,6 +3,7 @@
 //! A name tells its namespace, so this needs no list of them: the role `shop/web`, the app `/shop/web`, the job
 //! `shop.report` and the principal `shop/ci` all belong to `shop`.
 
+use meros_objects::kinds::alert_receiver::Receiver;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::{Namespace, of_name, of_principal, of_role};
 use meros_objects::kinds::route::Route;
@@ -103,6 +104,8 @@ fn class_of(action: Action, object: Object<'_>) -> Class {
             let Object::Stored { kind, namespace, .. } = object else { return Class::Other };
             match (action == Action::ViewObject, namespace) {
                 _ if kind == Token::KIND.name => Class::Administer,
+                // A receiver learns of tokens too, and outlasts the rights of its author.
+                _ if kind == Receiver::KIND.name => Class::Administer,
                 // Frameworks keep what their definitions use.
                 (false, Some(_)) if kind == "secret-claim" => Class::Schedule,
                 (false, Some(_)) if kind == Route::KIND.name => Class::Expose,
@@ -208,6 +211,10 @@ mod tests {
             (Action::TeardownFramework, marathon, "------"),
             (Action::UpdateQuota, Object::Role("shop"), "------"),
             (Action::ViewObject, stored("token", Some("shop"), "ci"), "---x--"),
+            (Action::ViewObject, stored("alert-receiver", Some("shop"), "a"), "---x--"),
+            (Action::UpdateObject, stored("alert-receiver", Some("shop"), "a"), "---x--"),
+            (Action::ViewObject, stored("cluster-alert-receiver", None, "shop"), "------"),
+            (Action::UpdateObject, stored("alert-policy", None, "cluster"), "------"),
             (Action::UpdateObject, stored("secret", Some("shop"), "db"), "-x-x--"),
             (Action::ViewObject, stored("namespace", None, "shop"), "xxxxxx"),
             (Action::UpdateObject, stored("namespace", None, "shop"), "------"),

@@ -1,11 +1,17 @@
-//! What is wrong in a cluster, and won't get better by itself: for the first page and for `meros status`.
+//! What is wrong in a cluster, and won't get better by itself: for the first page, `meros status` and alerts.
 //!
 //! Apps and jobs are judged as their APIs show them.
 
+use std::fmt::Display;
+use std::net::Ipv4Addr;
+
+use meros_api::gateways::GatewayView;
+use meros_api::networks::{Host, Networks};
+use meros_api::plugins::Health;
 use serde::Serialize;
 use serde_json::Value;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub struct Problem {
     pub kind: &'static str,
     pub name: String,
@@ -21,6 +27,22 @@ pub fn of_pause(notice: String) -> Problem {
 pub fn of_master(address: &str, is_active: bool) -> Option<Problem> {
     let detail = "the leader gets no answer from it".to_owned();
     (!is_active).then(|| problem("master", address, "silent", detail))
+}
+
+/// For a master that says so itself, since no leader can.
+pub fn of_lost_quorum(address: &str) -> Problem {
+    let detail = "it finds no leader, so most masters are down or cut off from it; tasks keep running, but without \
+        a leader nothing starts or changes";
+    problem("master", address, "no quorum", detail.to_owned())
+}
+
+/// The brake on the replacement of dead hosts.
+pub fn of_brake(silent: usize, agents: usize) -> Problem {
+    let detail = format!(
+        "{silent} of {agents} agents are silent, so the network or the masters may be at fault; their instances are \
+         replaced only once the agents are unreachable"
+    );
+    problem("host", "dead hosts", "not replaced", detail)
 }
 
 /// `status` is that of the object with the cluster's version.
@@ -53,10 +75,58 @@ pub fn agent_trouble(id: &str, state: &str) -> Option<String> {
     })
 }
 
+/// An agent that is absent has a problem of its own, so only an active one counts as disconnected from the networks.
+pub fn of_network(host: &Host, hostname: &str, agent_state: &str) -> Option<Problem> {
+    let state = match (host.connected, &host.shortage) {
+        (false, _) if !matches!(agent_state, "active" | "no resources") => return None,
+        (false, _) => "disconnected",
+        (true, Some(_)) => "no subnet",
+        (true, None) => "failing",
+    };
+    let detail = Vec::from_iter(host.all_problems()).join("; ");
+    (!detail.is_empty()).then(|| problem("network", hostname, state, detail))
+}
+
+/// Whether requests from gateways to apps have to go through tunnels.
+pub fn needs_tunnels(networks: &Networks) -> bool {
+    networks.encrypted && networks.hosts.iter().any(|host| host.members > 0)
+}
+
+/// For an active gateway that would send requests to members in clear. Only one that is named by its address, as after
+/// `meros init`, can be matched with a tunnel.
+pub fn of_missing_tunnel(gateway: &GatewayView, networks: &Networks) -> Option<Problem> {
+    let name = &gateway.hostname;
+    let is_exposed = gateway.state == "active"
+        && needs_tunnels(networks)
+        && name.parse().is_ok_and(|address: Ipv4Addr| !address.is_loopback())
+        && networks.hosts.iter().all(|host| host.name() != name);
+    let detail = "its host has no tunnel, so requests to apps cross the network in clear; on a server without an \
+        agent, `meros init --no-tasks` adds one";
+    is_exposed.then(|| problem("gateway", name, "unencrypted", detail.to_owned()))
+}
+
+/// For one of Marathon's. The plugins of other Marathons have no state.
+pub fn of_plugin(Health { name, state, error, .. }: &Health) -> Option<Problem> {
+    let detail = format!("no app can be changed: {}", error.as_deref().unwrap_or_default());
+    (!state.is_empty() && state != "running").then(|| problem("plugin", name, state, detail))
+}
+
+/// `trouble` says why a receiver of alerts takes nothing.
+pub fn of_receiver(name: &str, trouble: Option<String>) -> Option<Problem> {
+    Some(problem("alert", name, "failing", trouble?))
+}
+
 pub fn of_framework(id: &str, name: &str, is_connected: bool) -> Option<Problem> {
     let detail = "nothing replaces its tasks until it is back".to_owned();
     let name = if name.is_empty() { id } else { name };
     (!is_connected).then(|| problem("framework", name, "disconnected", detail))
+}
+
+/// For alerts, which would otherwise say nothing about the apps or jobs of a connected framework.
+pub fn of_unread(framework: &str, why: impl Display) -> Problem {
+    let detail =
+        format!("the leading master can't ask it, so no alert tells of its apps or jobs: {why}");
+    problem("framework", framework, "unchecked", detail)
 }
 
 /// `warning` names the tasks that write to a volume which should have only one writer.
@@ -123,7 +193,7 @@ pub fn of_job(job: &Value, when: fn(&str) -> String) -> Option<Problem> {
     Some(problem("job", text(&job["id"]), state, detail))
 }
 
-fn problem(kind: &'static str, name: &str, state: &str, detail: String) -> Problem {
+pub fn problem(kind: &'static str, name: &str, state: &str, detail: String) -> Problem {
     Problem { kind, name: name.to_owned(), state: state.to_owned(), detail }
 }
 

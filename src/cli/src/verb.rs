@@ -5,7 +5,9 @@ use std::process::ExitCode;
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 use meros_cli_apps::{app, marathon};
 use meros_cli_objects::gateway::{self, acme, certificate, domain, route};
-use meros_cli_objects::{auth, backup, namespace, network, quota, secret, services, token, volume};
+use meros_cli_objects::{
+    alert, auth, backup, namespace, network, quota, secret, services, token, volume,
+};
 use meros_cli_shared::arguments::{api_in, argument};
 use meros_cli_shared::failure::{Failure, carry_out};
 use meros_cli_shared::output::watch;
@@ -69,6 +71,9 @@ pub(crate) enum Verb {
     Master(masters::Order),
     #[command(subcommand)]
     Marathon(marathon::Verb),
+    /// Send what needs attention to webhooks and by mail; list, test or remove the receivers
+    #[command(subcommand)]
+    Alert(alert::Order),
     /// List the hosts with their roles, or remove one
     #[command(subcommand)]
     Host(host::Verb),
@@ -182,6 +187,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Agent(verb) => agent::run(verb).await,
         Verb::Master(order) => masters::run(order).await,
         Verb::Marathon(verb) => marathon::run(verb).await,
+        Verb::Alert(order) => alert::run(order).await,
         Verb::Host(verb) => host::run(verb).await,
         Verb::JoinToken(flags) => join_token::run(flags).await,
         Verb::Upgrade(flags) => upgrade::run(flags).await,

@@ -91,7 +91,8 @@ async fn a_short_certificate_is_ordered_after_a_pause_and_renewed_by_itself() {
     // No event marks an order that isn't placed. A leader takes at most this long to begin one.
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert_eq!(pebble.orders(), 0);
-    site.says("status", "a drill: backups, scheduled jobs and ACME orders are paused").await;
+    site.says("status", "a drill: backups, scheduled jobs, alerts and ACME orders are paused")
+        .await;
     site.admin("master resume").await;
     let first = serial(&site, &gateway, "a.test", "").await;
     serial(&site, &gateway, "a.test", &first).await;

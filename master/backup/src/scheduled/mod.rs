@@ -31,6 +31,6 @@ mod verify;
 
 pub use handle::Backups;
 pub use metrics::put_metrics;
-pub use repository::{CREDENTIALS_ID, destination_of};
+pub use repository::destination_of;
 pub use routes::{PATHS, answer};
 pub use schedule::{plan_next_run, plan_next_verification};

@@ -15,8 +15,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Backups;
 
-/// The field of a destination's status that names the row of its credentials.
-pub const CREDENTIALS_ID: &str = "credentialsId";
 /// The only file in the snapshots of the cluster.
 pub(super) const CLUSTER_FILE: &str = "cluster.backup";
 /// So many runs of a namespace go on at once, and as many of its restores and listings.
@@ -78,9 +76,8 @@ pub(super) async fn of(backups: &Backups, key: &Key) -> Result<(Backup, Reposito
         let backup = backup.ok_or_else(|| ObjectError::Missing(key.clone()))?;
         destination_of(&it.table, key, &backup).map(|it| (backup, it))
     })?;
-    let id = object.status[CREDENTIALS_ID].as_str().unwrap_or_default();
     destination.credentials =
-        serde_json::from_slice(&backups.secrets.read(&object.key, id).await?).ok();
+        serde_json::from_str(&backups.secrets.read_credentials(&object).await?).ok();
     Ok((backup, Repository { destination, folder: folder_of(key) }))
 }
 

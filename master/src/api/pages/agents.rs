@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::context::{Context, framework_link, operator_call, short_id, size};
 use super::{charts, ports, tasks};
+use crate::api::agent_states::{self, KnownAgent};
 use crate::api::drains;
 use crate::paths::Route;
 
@@ -27,44 +28,6 @@ const STATES: &[&str] = &[
     "unreachable",
 ];
 
-pub(super) struct KnownAgent<'a> {
-    pub(super) id: &'a AgentId,
-    pub(super) state: &'static str,
-    registered: Option<&'a AgentView>,
-}
-
-impl KnownAgent<'_> {
-    /// Empty unless it is registered.
-    pub(super) fn hostname(&self) -> &str {
-        self.registered.map_or("", |it| &it.spec.hostname)
-    }
-}
-
-pub(super) fn all(cx: &Context) -> impl Iterator<Item = KnownAgent<'_>> {
-    let absent = |id, state| KnownAgent { id, state, registered: None };
-    let registered = cx.snapshot.agents.iter().map(|agent| KnownAgent {
-        id: &agent.id,
-        state: state(agent),
-        registered: Some(agent),
-    });
-    registered
-        .chain(cx.snapshot.recovered_agents.iter().map(move |it| absent(&it.id, "reconnecting")))
-        .chain(cx.snapshot.unreachable_agents.iter().map(move |(id, _)| absent(id, "unreachable")))
-}
-
-fn state(agent: &AgentView) -> &'static str {
-    match agent.activity {
-        _ if !agent.connected => "disconnected",
-        Activity::Active if agent.spec.disk_full => "disk full",
-        Activity::Active if agent.spec.resources.is_empty() => "no resources",
-        Activity::Active if agent.spec.docker_down => "Docker down",
-        Activity::Active => "active",
-        Activity::Deactivated => "deactivated",
-        Activity::Draining(_) => "draining",
-        Activity::Drained(_) => "drained",
-    }
-}
-
 pub(super) fn how_to_add(cx: &Context) -> Markup {
     html! {
         "No agent has registered, so nothing can run. On each host, start "
@@ -74,7 +37,7 @@ pub(super) fn how_to_add(cx: &Context) -> Markup {
 }
 
 pub(super) fn list(cx: &Context) -> Page {
-    let found = all(cx).filter(|agent| {
+    let found = agent_states::all(&cx.snapshot).filter(|agent| {
         cx.search.is_empty() || {
             let texts =
                 agent.registered.map(|it| format!("{} {}", it.spec.hostname, it.spec.attributes));
@@ -103,7 +66,8 @@ pub(super) fn list(cx: &Context) -> Page {
 }
 
 pub(super) fn show(cx: &Context) -> Page {
-    let Some(KnownAgent { id, state, registered }) = all(cx).find(|it| it.id.as_str() == cx.id())
+    let Some(KnownAgent { id, state, registered }) =
+        agent_states::all(&cx.snapshot).find(|it| it.id.as_str() == cx.id())
     else {
         return Page::missing("agent");
     };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use http::header::AUTHORIZATION;
 use meros_api::history::Event;
+use maud::{Markup, html};
 use meros_master_core::{AgentView, Answer, FrameworkView, Input, ReplyTo, Snapshot, Task};
 use meros_master_term::directory::{BATCH, MARATHON};
 use meros_master_term::request::Request;
@@ -21,8 +22,9 @@ use meros_web::{Button, Link, Search, Table, show};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
-use super::remote::Remote;
+use crate::api::attention::{Finding, Survey};
 use crate::api::context::Api;
+use crate::api::remote::Remote;
 use crate::paths::Route;
 
 pub(super) struct Context {
@@ -67,6 +69,16 @@ impl Context {
     /// The agents' latest heartbeats. Blocks the page's thread.
     pub(super) fn reports(&self) -> Vec<Report> {
         self.runtime.block_on(self.api.endpoints.reports())
+    }
+
+    /// What needs attention. Blocks the page's thread.
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        Survey::new(&self.api, &self.snapshot, &self.remote, &self.runtime)
+            .seen_by(&self.request.caller)
+    }
+
+    pub(super) fn remote_notices(&self) -> Markup {
+        html! { @for (what, why) in self.remote.failures() { p.notice.warn { (what) " can't be read: " (why) } } }
     }
 
     /// The endpoint table. Blocks the page's thread.

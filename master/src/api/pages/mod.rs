@@ -4,7 +4,6 @@
 
 mod context;
 mod live;
-mod remote;
 
 mod agents;
 mod attention;
@@ -41,9 +40,9 @@ use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use super::context::Api;
+use super::remote::{Asker, Remote};
 use crate::paths::Route;
 use context::{Context, busy};
-pub(super) use remote::Remote;
 
 /// Frameworks whose own pages are in the navigation, unless they are forwarded.
 const NEIGHBOURS_MAX: usize = 5;
@@ -105,7 +104,7 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
     // Waiting counts as cost, so that many open pages slow their updates down.
     let began = Instant::now();
     let remote = match request.path.trim_end_matches('/') {
-        "" | "/ui" | "/ui/search" => Remote::fetch(&api, &request).await,
+        "" | "/ui" | "/ui/search" => Remote::fetch(&api, Asker::Viewer(&request)).await,
         _ => Remote::default(),
     };
     let events = match request.path.trim_end_matches('/') {

@@ -11,6 +11,7 @@ use meros_web::{Link, Page, cells, show};
 use super::context::Context;
 use super::{agents, attention, charts, frameworks, live, ports, tasks};
 use crate::history::status_message;
+use crate::api::agent_states;
 
 const FAILURES_SHOWN: usize = 5;
 
@@ -43,7 +44,7 @@ pub(super) fn show(cx: &Context) -> Page {
 
 fn agents_by_state(cx: &Context) -> BTreeMap<&'static str, usize> {
     let mut counts = BTreeMap::new();
-    agents::all(cx).for_each(|agent| *counts.entry(agent.state).or_default() += 1);
+    agent_states::all(&cx.snapshot).for_each(|agent| *counts.entry(agent.state).or_default() += 1);
     counts
 }
 

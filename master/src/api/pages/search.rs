@@ -4,7 +4,8 @@ use meros_web::{Link, Page, cells, show, url};
 use serde_json::Value;
 
 use super::context::Context;
-use super::{agents, live, objects, services};
+use super::{live, objects, services};
+use crate::api::agent_states;
 
 struct Hit {
     link: Link,
@@ -22,7 +23,7 @@ pub(super) fn list(cx: &Context) -> Page {
         let state = Some(&hit.state).filter(|it| !it.is_empty()).map(|it| show::state(it));
         cells![show::described(hit.link, &hit.detail), hit.kind, show::list(state)]
     });
-    Page::within("", "Search").follows(live::OF_ALL).with(cx.remote.notices()).with(table)
+    Page::within("", "Search").follows(live::OF_ALL).with(cx.remote_notices()).with(table)
 }
 
 fn find(cx: &Context) -> Vec<Hit> {
@@ -51,7 +52,7 @@ fn find(cx: &Context) -> Vec<Hit> {
         let link = Link::new(&frontend, url("/ui/services", &[("q", &frontend.to_string())]));
         add(link, "service", "", &Vec::from_iter(backends.names).join(", "));
     }
-    for agent in agents::all(cx) {
+    for agent in agent_states::all(&cx.snapshot) {
         if cx.search.matches(agent.state, &[agent.hostname(), agent.id.as_str()]) {
             add(cx.agent_link(agent.id), "agent", agent.state, agent.id.as_str());
         }

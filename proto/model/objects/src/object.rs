@@ -70,6 +70,9 @@ pub struct Object {
 }
 
 impl Object {
+    /// The field of a status that names the encrypted row with the object's credentials.
+    pub const CREDENTIALS_ID: &str = "credentialsId";
+
     /// What stays of a removed object whose name is held.
     pub fn held_name(key: Key) -> Self {
         let (spec, status) = (serde_json::json!({}), serde_json::json!({"removed": true}));
@@ -79,6 +82,11 @@ impl Object {
     /// Whether it is only a [held name](Self::held_name).
     pub fn is_removed(&self) -> bool {
         self.status["removed"] == true
+    }
+
+    /// See [`Self::CREDENTIALS_ID`].
+    pub fn credentials_id(&self) -> Option<&str> {
+        self.status[Self::CREDENTIALS_ID].as_str()
     }
 
     /// Its spec. `None` if it is of another kind, or has a spec that this release can't read.

@@ -66,6 +66,13 @@ pub struct Report {
     pub heartbeat: Heartbeat,
 }
 
+/// So many of all agents are silent that none is overdue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Brake {
+    pub silent: usize,
+    pub agents: usize,
+}
+
 #[derive(Debug)]
 struct Agent {
     address: SocketAddr,
@@ -229,15 +236,23 @@ impl Liveness {
                 overdue.push((id.clone(), agent.address));
             }
         }
-        if !overdue.is_empty() && self.are_many_silent() { Vec::new() } else { overdue }
+        if !overdue.is_empty() && self.many_silent().is_some() { Vec::new() } else { overdue }
     }
 
-    /// Whether all agents are silent, or more than one and over a third.
-    fn are_many_silent(&self) -> bool {
+    /// Set while the silence of many agents keeps a suspect one from being replaced.
+    pub fn brake(&self) -> Option<Brake> {
+        let has_suspect = self.agents.values().any(|it| it.state == State::Suspect);
+        // The instances of the only agent have nowhere to go.
+        self.many_silent().filter(|it| has_suspect && it.agents > 1)
+    }
+
+    /// Set if all agents are silent, or more than one and over a third.
+    fn many_silent(&self) -> Option<Brake> {
         let is_silent =
             |it: &&Agent| it.state != State::Unwatched && self.now - it.heard > SILENCE_MAX;
-        let (silent, all) = (self.agents.values().filter(is_silent).count(), self.agents.len());
-        silent == all || (silent > 1 && silent * 3 > all)
+        let (silent, agents) = (self.agents.values().filter(is_silent).count(), self.agents.len());
+        (silent == agents || (silent > 1 && silent * 3 > agents))
+            .then_some(Brake { silent, agents })
     }
 
     /// Whether [`Self::reports`] has changed in a way that users care about, since the last call.
@@ -396,7 +411,9 @@ mod tests {
         cluster.liveness.hear(vec![Heartbeat { restarting: true, ..heartbeat(2) }], None);
         assert_eq!(cluster.run(10, &[3], None), ["t1"]);
         assert!(cluster.liveness.take_overdue().is_empty());
+        assert_eq!(cluster.liveness.brake(), Some(Brake { silent: 2, agents: 3 }));
         cluster.run(5, &[2, 3], None);
+        assert_eq!(cluster.liveness.brake(), None);
         assert_eq!(cluster.liveness.take_overdue().len(), 1);
     }
 

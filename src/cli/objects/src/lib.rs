@@ -6,6 +6,7 @@
 #[macro_use]
 extern crate meros_cli_shared;
 
+pub mod alert;
 pub mod auth;
 pub mod backup;
 pub mod context;
@@ -16,6 +17,7 @@ pub mod namespace;
 pub mod network;
 pub mod quota;
 pub mod secret;
+mod secret_file;
 pub mod services;
 pub mod token;
 pub mod volume;

@@ -1,14 +1,20 @@
 //! `meros token`.
 
+use std::sync::Arc;
+
 use clap::Subcommand;
 use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::credential::Credential;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::Objects;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_objects::kinds::token::Token;
-use meros_objects::{DEFAULT_NAMESPACE, Grant, Spec};
+use meros_objects::kinds::token_expiry::expiring_tokens;
+use meros_objects::{DEFAULT_NAMESPACE, Grant, Object, Spec};
 use meros_proto::spans;
+use meros_runtime::clock::Clock;
+use meros_web::attention::{Problem, problem};
 use serde_json::json;
 
 /// Subcommands of `meros token`.
@@ -106,6 +112,15 @@ pub async fn run(order: Order) -> Result<(), Failure> {
             tokens(&cluster, scope).remove_guarded(&names, force).await
         }
     }
+}
+
+/// The tokens that expire soon, as far as the caller may see them.
+pub async fn problems(master: &Api) -> Result<Vec<Problem>, Failure> {
+    let tokens: Vec<Arc<Object>> = master.get("/objects/tokens").await?;
+    let expiring = expiring_tokens(&tokens, Clock::start().now().wall).into_iter();
+    Ok(expiring
+        .map(|(token, it)| problem("token", &token.key.title(), it.state, it.detail))
+        .collect())
 }
 
 /// 0 for `never`.

@@ -54,7 +54,7 @@ pub(crate) enum Order {
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Resume backups, scheduled jobs and ACME orders, which a restore or recovery has paused
+    /// Resume backups, scheduled jobs, alerts and ACME orders, which a restore or recovery has paused
     Resume {
         #[command(flatten)]
         cluster: Cluster,
@@ -157,7 +157,7 @@ async fn resume(cluster: &Cluster) -> Result<(), Failure> {
         outln!("nothing is paused");
     } else {
         pauses.delete(&Pause::key().name).await?;
-        outln!("backups, scheduled jobs and ACME orders are resumed");
+        outln!("backups, scheduled jobs, alerts and ACME orders are resumed");
     }
     Ok(())
 }

@@ -31,6 +31,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "agent",
             "marathon",
             "batch",
+            "alert",
             "maintenance",
             "plugin",
             "doctor",

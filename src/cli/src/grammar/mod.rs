@@ -38,6 +38,7 @@ const NOUNS: &[(&str, &[&str])] = &[
     ("config", &["configs"]),
     ("volume", &["volumes"]),
     ("backup", &["backups"]),
+    ("alert", &["alerts"]),
     ("framework", &["frameworks"]),
     ("role", &["roles"]),
     ("quota", &["quotas"]),

@@ -9,7 +9,7 @@ use super::pause::Pause;
 use super::volume::Volume;
 use crate::{Object, Spec, Table};
 
-/// Something about a backup that needs attention.
+/// Something about a backup or a token that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trouble {
     /// One word.

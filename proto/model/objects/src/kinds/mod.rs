@@ -1,6 +1,8 @@
 //! The kinds of objects, one file each.
 
 pub mod acme;
+pub mod alert_policy;
+pub mod alert_receiver;
 pub mod backup;
 pub mod backup_destination;
 pub mod backup_health;
@@ -21,6 +23,7 @@ pub mod route;
 pub mod secret;
 pub mod secret_claim;
 pub mod token;
+pub mod token_expiry;
 pub mod user_group;
 pub mod volume;
 pub mod volume_deletion;
@@ -32,6 +35,9 @@ pub const ALL: &[Kind] = &[
     // One line for each kind.
     acme::AcmeAccount::KIND,
     acme::AcmeCertificate::KIND,
+    alert_policy::AlertPolicy::KIND,
+    alert_receiver::ClusterReceiver::KIND,
+    alert_receiver::Receiver::KIND,
     backup::Backup::KIND,
     backup::ClusterBackup::KIND,
     backup_destination::Destination::KIND,

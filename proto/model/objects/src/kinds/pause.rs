@@ -1,4 +1,4 @@
-//! The pause of backups, scheduled jobs and ACME orders.
+//! The pause of backups, scheduled jobs, alerts and ACME orders.
 //!
 //! A restored cluster may be a drill, and its state is old. So it starts with this object, and changes nothing outside
 //! of itself until an operator removes it. Release 0.3.0 ignores it.
@@ -42,7 +42,7 @@ impl Spec for Pause {
 impl Pause {
     /// Tells operators the effect and the way out.
     pub const EFFECT: &str =
-        "backups, scheduled jobs and ACME orders are paused until `meros master resume`";
+        "backups, scheduled jobs, alerts and ACME orders are paused until `meros master resume`";
 
     /// The key of the only one.
     pub fn key() -> Key {

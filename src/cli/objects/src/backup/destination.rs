@@ -1,7 +1,6 @@
 //! `meros backup destination`.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::failure::Failure;
@@ -9,8 +8,9 @@ use meros_cli_shared::objects::Objects;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_objects::kinds::backup_destination::{Credentials, Destination};
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
-use meros_runtime::text_file;
 use serde_json::json;
+
+use crate::secret_file::read;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Order {
@@ -106,13 +106,6 @@ async fn set(settings: Settings) -> Result<(), Failure> {
         );
     }
     Ok(())
-}
-
-/// Without the white space around it, as restic reads a password.
-fn read(path: &Path) -> Result<String, Failure> {
-    let text = if path == "-" { io::read_to_string(io::stdin()) } else { text_file::read(path) };
-    let text = text.map_err(|error| Failure::new(format!("read {}: {error}", path.display())))?;
-    Ok(text.trim().to_owned())
 }
 
 fn objects(cluster: &Cluster) -> Objects {

@@ -1,16 +1,15 @@
 //! The agents that take part in networks: for `meros network hosts`, `status` and `agent show`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 
 use meros_api::networks::{Host, Networks};
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::agents::{Agent, Agents, State};
+use meros_cli_shared::cluster::agents::{Agent, Agents};
 use meros_cli_shared::cluster::routes::Routes;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::table::Table;
-use meros_web::attention::Problem;
+use meros_web::attention::{self, Problem};
 use serde_json::json;
 
 use super::OFF;
@@ -48,52 +47,22 @@ impl Hosts {
         lines
     }
 
-    /// An agent that is absent has a problem of its own.
     pub fn problems(&self, agents: &[Agent]) -> Vec<Problem> {
-        let problems = self.0.hosts.iter().filter_map(|host| {
-            let detail = Vec::from_iter(host.all_problems()).join("; ");
-            let agent =
-                agents.iter().take_while(|_| !detail.is_empty()).find(|it| it.id == host.agent)?;
-            let state = match (host.connected, &host.shortage) {
-                (false, _) if !matches!(agent.state(), State::Active | State::NoResources) => {
-                    return None;
-                }
-                (false, _) => "disconnected",
-                (true, Some(_)) => "no subnet",
-                (true, None) => "failing",
-            };
-            Some(Problem {
-                kind: "network",
-                name: agent.hostname.clone(),
-                state: state.into(),
-                detail,
-            })
+        let troubled = self.0.hosts.iter().filter(|host| host.all_problems().next().is_some());
+        let problems = troubled.filter_map(|host| {
+            let agent = agents.iter().find(|it| it.id == host.agent)?;
+            attention::of_network(host, &agent.hostname, &agent.state().to_string())
         });
         problems.collect()
     }
 
-    /// The active gateways that would send requests to members in clear. Only those that are named by their address,
-    /// as after `meros init`, can be matched with a tunnel.
     pub async fn gateways_without_tunnel(&self, master: &Api) -> Vec<Problem> {
-        if !self.0.encrypted || self.0.hosts.iter().all(|host| host.members == 0) {
+        if !attention::needs_tunnels(&self.0) {
             return Vec::new();
         }
         // No app has this id, so the answer has no routes.
         let Routes(answer) = Routes::of_app(master, "/").await;
-        let active = answer.gateways.iter().filter(|gateway| gateway.state == "active");
-        let exposed = active.map(|gateway| gateway.hostname.as_str()).filter(|name| {
-            name.parse().is_ok_and(|address: Ipv4Addr| !address.is_loopback())
-                && self.0.hosts.iter().all(|host| host.name() != *name)
-        });
-        let detail = "its host has no tunnel, so requests to apps cross the network in clear; on a \
-            server without an agent, `meros init --no-tasks` adds one";
-        let problem = |name: &str| Problem {
-            kind: "gateway",
-            name: name.to_owned(),
-            state: "unencrypted".to_owned(),
-            detail: detail.to_owned(),
-        };
-        exposed.map(problem).collect()
+        answer.gateways.iter().filter_map(|it| attention::of_missing_tunnel(it, &self.0)).collect()
     }
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_api::masters::{Master, Masters};
-use meros_api::plugins::{Health, MarathonPlugins};
+use meros_api::plugins::MarathonPlugins;
 use meros_cli_objects::network::Hosts;
-use meros_cli_objects::{backup, volume};
+use meros_cli_objects::{alert, backup, token, volume};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::Agent;
 use meros_cli_shared::cluster::frameworks;
@@ -94,12 +94,14 @@ pub(super) async fn find(
     if let Ok(marathon) = marathon {
         // Members of a namespace may not see them.
         let MarathonPlugins { plugins } = marathon.get("/v2/plugins").await.unwrap_or_default();
-        all.extend(plugins.into_iter().filter_map(|it| of_plugin(it.info)));
+        all.extend(plugins.into_iter().filter_map(|it| attention::of_plugin(&it.info)));
     }
     all.extend(apps.iter().filter_map(of_app));
     all.extend(jobs.iter().filter_map(of_job));
     all.extend(findings.take("volumes", volume::problems(master).await, false));
     all.extend(findings.take("backups", backup::list::problems(master).await, false));
+    all.extend(findings.take("tokens", token::problems(master).await, false));
+    all.extend(findings.take("receivers", alert::problems(master).await, false));
     all.extend(findings.take("routes", Routes::attention(master).await, false));
     Findings { problems: all, ..findings }
 }
@@ -131,7 +133,10 @@ pub(super) fn print(Findings { problems: all, unchecked }: &Findings, format: Fo
     if left_out > 0 {
         outln!("and {left_out} more, which `-o wide` lists");
     }
-    if all.iter().any(|it| !matches!(it.kind, "backup" | "cluster" | "host" | "usage")) {
+    if all
+        .iter()
+        .any(|it| !matches!(it.kind, "alert" | "backup" | "cluster" | "host" | "token" | "usage"))
+    {
         outln!("`meros why NAME` explains");
     }
 }
@@ -174,17 +179,6 @@ async fn missing_tokens(master: &Api, summary: &Value) -> Vec<Problem> {
     let own = items(&tokens).filter(|token| token["status"]["system"].is_string());
     let names = Vec::from_iter(own.map(|token| text(&token["name"]).to_owned()));
     absent.iter().filter_map(|it| attention::of_missing_token(text(&it["name"]), &names)).collect()
-}
-
-fn of_plugin(Health { name, state, error, .. }: Health) -> Option<Problem> {
-    let detail = format!("no app can be changed: {}", error.unwrap_or_default());
-    // The plugins of other Marathons have no state.
-    (!state.is_empty() && state != "running").then_some(Problem {
-        kind: "plugin",
-        name,
-        state,
-        detail,
-    })
 }
 
 fn of_app(app: &Status) -> Option<Problem> {
