@@ -25,6 +25,7 @@ mod worker;
 mod agent_checks;
 mod agent_commands;
 mod agent_crash;
+mod alerts;
 mod apps;
 mod cluster_volumes;
 mod constraints;

@@ -30,7 +30,7 @@ pub(crate) async fn start(home: &Home, verb: &str, name: &str, more: &str) -> Ro
 }
 
 /// Runs a command with `token`, or else with the first master's key.
-async fn run(home: &Home, master: &Role, token: Option<&str>, line: &str) -> Ended {
+pub(crate) async fn run(home: &Home, master: &Role, token: Option<&str>, line: &str) -> Ended {
     let identity = home.join("master/identity.pem");
     let credential = token.map_or(("MEROS_IDENTITY", &*identity), |it| ("MEROS_TOKEN", it));
     let variables = [credential, ("MEROS_MASTER", &*master.address())];
