@@ -25,6 +25,21 @@ printed() { prints "$1" cat "$STATE/printed"; }
 # answers URL PATTERN: the URL eventually answers with such a line.
 answers() { eventually prints "$2" curl --silent --show-error --fail --max-time 5 "$1"; }
 
+# webhook PORT FILE: until the page ends, appends each request to that port of loopback to the file.
+webhook() {
+    (python3 -c '
+import http.server, sys
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        with open(sys.argv[2], "a") as log:
+            print(self.requestline, body.decode(), file=log)
+        self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\ntaken\n")
+    do_POST = do_GET
+http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()' "$@" >/dev/null 2>&1 &)
+    answers "http://127.0.0.1:$1/ready" taken
+}
+
 # task APP KEY: a value of the app's first running task; `address` is its host and first port.
 task() {
     meros app show "$1" --json | python3 -c '
