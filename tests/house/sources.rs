@@ -99,10 +99,11 @@ fn no_source_file_is_too_long() {
 fn no_code_looks_for_a_sentence() {
     const SEARCHES: [&str; 6] =
         ["contains(", "starts_with(", "ends_with(", "strip_prefix(", "split_once(", ".find("];
-    const EXEMPT: [&str; 12] = [
+    const EXEMPT: [&str; 13] = [
         // They read what other programs and libraries print.
         "agent/containers/src/containerizer/launcher_events.rs",
         "agent/containers/src/task_commands/exec.rs",
+        "agent/images/src/credentials/helper.rs",
         "plugins/docker/",
         "plugins/restic/",
         "src/cli/shared/src/json_text.rs",

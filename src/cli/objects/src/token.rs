@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use clap::Subcommand;
+use meros_access::api_token;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::credential::Credential;
@@ -121,6 +122,13 @@ pub async fn problems(master: &Api) -> Result<Vec<Problem>, Failure> {
     Ok(expiring
         .map(|(token, it)| problem("token", &token.key.title(), it.state, it.detail))
         .collect())
+}
+
+/// The name of the token that this command uses, if that is one of the namespace `default`.
+pub async fn own_name(master: &Api) -> Result<Option<String>, Failure> {
+    let Some(hash) = Credential::token().map(api_token::hash) else { return Ok(None) };
+    let tokens: Vec<Object> = master.get("/objects/tokens?namespace=default").await?;
+    Ok(tokens.into_iter().find(|it| it.status["hash"] == hash).map(|it| it.key.name))
 }
 
 /// 0 for `never`.

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use meros_access::api_token;
 use meros_api::hosts::{Host, Hosts};
 use meros_api::masters::{Masters, ShutOut, TokenOrder};
-use meros_cli_objects::{context, secret};
+use meros_cli_objects::{context, secret, token};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::credential::Credential;
 use meros_cli_shared::failure::Failure;
@@ -44,12 +43,7 @@ pub(super) async fn prepare(master: &Api, stolen_tokens: &[String]) -> Result<()
         }
         answer => answer?,
     };
-    let tokens: Value = master.get("/objects/tokens?namespace=default").await?;
-    let own = Credential::token().map(api_token::hash);
-    let own = items(&tokens).find(|it| it["status"]["hash"].as_str() == own.as_deref());
-    if let Some(name) =
-        own.map(|it| text(&it["name"])).filter(|own| stolen_tokens.iter().any(|it| it == own))
-    {
+    if let Some(name) = token::own_name(master).await?.filter(|it| stolen_tokens.contains(it)) {
         return Err(Failure::new(format!(
             "this command uses the token {name}, which is on the stolen server"
         ))
