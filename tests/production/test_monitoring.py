@@ -86,5 +86,5 @@ class Monitoring(WithDatabase):
 
             down = wait_for("the alert", lambda: query('ALERTS{alertname="MerosAppDown"}'))
             self.assertEqual([it["app"] for it in down], ["/big"])
-            for metric in ('meros_app_memory_used_bytes{app="/web"}', "meros_host_memory_used_bytes", "meros_master_elected"):
+            for metric in ('meros_app_memory_used_bytes{app="/web"}', "meros_host_memory_used_bytes", "meros_master_elected", 'meros_needs_attention{name="/big"}'):
                 wait_for(metric, lambda metric=metric: query(f"{metric} > 0"))

@@ -1,6 +1,6 @@
 //! `GET /metrics/cluster`: one target for Prometheus, with all that the caller may see.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -20,9 +20,11 @@ use meros_proto::time::Timestamp;
 use meros_runtime::metrics::{Kind, MEDIA_TYPE, Metric, Samples};
 use serde::Deserialize as _;
 use serde_json::Value;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use warp::reply::Response;
 
+use super::attention::{Finding, Survey};
 use super::legacy::View;
 use super::remote::{Asker, Remote};
 use super::views::ViewRequest;
@@ -30,6 +32,10 @@ use super::{Api, hosts};
 
 const COMPLETE: Metric =
     Metric::gauge("meros_frameworks_answered", "0 if the metrics of apps or jobs are missing.");
+const ATTENTION: Metric = Metric::gauge(
+    "meros_needs_attention",
+    "1 for each row that `meros status` lists under NEEDS ATTENTION.",
+);
 const WANTED: Metric =
     Metric::gauge("meros_app_instances_wanted", "Instances that an app or pod should have.");
 const RUNNING: Metric = Metric::gauge("meros_app_instances_running", "Instances that run.");
@@ -70,13 +76,22 @@ pub(super) async fn answer(api: Arc<Api>, request: Request) -> Result<Response, 
     let permit = SCRAPING.acquire().await;
     let remote = Remote::fetch(&api, Asker::Viewer(&request)).await;
     let sees_cluster = api.guard.permits(&request.caller, METRICS.0, METRICS.1);
-    let cluster = if sees_cluster { Some(Cluster::read(&api, &request).await?) } else { None };
+    let Answer::View(snapshot) = api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await?
+    else {
+        return Err(busy());
+    };
+    let cluster =
+        if sees_cluster { Some(Cluster::read(&api, &request, &snapshot).await?) } else { None };
+    let runtime = Handle::current();
     let rendering = run_at_low_priority(move || {
         let (_permit, mut samples) = (permit, Samples::default());
         samples.add(COMPLETE, &[], flag(remote.failures().next().is_none()));
         remote.apps.iter().for_each(|app| add_app(&mut samples, &api, app));
         remote.jobs.iter().for_each(|job| add_job(&mut samples, &api, job));
-        let hosts = cluster.as_ref().map(|it| it.add_hosts(&mut samples)).unwrap_or_default();
+        let findings = Survey::new(&api, &snapshot, &remote, &runtime).seen_by(&request.caller);
+        add_problems(&mut samples, &findings);
+        let hosts = cluster.as_ref().map(|it| it.add_hosts(&mut samples, &snapshot));
+        let hosts = hosts.unwrap_or_default();
         api.usage.add_metrics(&mut samples, &Rights::new(&api.guard, &request.caller), &hosts);
         [samples.into_text().as_bytes(), cluster.as_ref().map_or(&[], |it| &it.of_leader)].concat()
     });
@@ -85,34 +100,32 @@ pub(super) async fn answer(api: Arc<Api>, request: Request) -> Result<Response, 
 
 /// What only those see who may read the leader's own metrics.
 struct Cluster {
-    snapshot: Arc<Snapshot>,
     hosts: Vec<Host>,
     of_leader: Vec<u8>,
 }
 
 impl Cluster {
-    async fn read(api: &Api, request: &Request) -> Result<Self, Rejection> {
-        let Answer::View(snapshot) =
-            api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await?
-        else {
-            return Err(busy());
-        };
-        let hosts = hosts::list(api, request, &snapshot, &api.endpoints.reports().await)?;
+    async fn read(api: &Api, request: &Request, snapshot: &Snapshot) -> Result<Self, Rejection> {
+        let hosts = hosts::list(api, request, snapshot, &api.endpoints.reports().await)?;
         let viewer = Caller { peer: None, ..request.caller.clone() };
         let rendered =
             api.views.render(ViewRequest { view: View::Metrics, viewer, gzip: false }).await;
-        Ok(Self { snapshot, hosts, of_leader: rendered.map_err(|_| busy())?.bytes().to_vec() })
+        Ok(Self { hosts, of_leader: rendered.map_err(|_| busy())?.bytes().to_vec() })
     }
 
     /// Returns the names of the hosts by their agents' ids.
-    fn add_hosts(&self, samples: &mut Samples) -> HashMap<&str, &str> {
+    fn add_hosts<'a>(
+        &self,
+        samples: &mut Samples,
+        snapshot: &'a Snapshot,
+    ) -> HashMap<&'a str, &'a str> {
         for host in &self.hosts {
             let labels = &[("host", &*host.name), ("address", &host.address)];
             samples.add(HOST_UP, labels, flag(host.is_up()));
             samples.add(CERTIFICATE, labels, seconds(host.certificate_expires.as_deref()));
             samples.add(SKEW, labels, host.clock_skew_seconds.map(|it| it as f64));
         }
-        for agent in &self.snapshot.agents {
+        for agent in &snapshot.agents {
             let (labels, total) = (
                 &[("host", &*agent.spec.hostname), ("agent", agent.id.as_str())],
                 &agent.spec.resources,
@@ -121,7 +134,18 @@ impl Cluster {
             samples.add(HOST_MEMORY, labels, total.mem().as_f64() * f64::from(1 << 20));
             samples.add(DISK_FULL, labels, flag(agent.spec.disk_full));
         }
-        self.snapshot.agents.iter().map(|it| (it.id.as_str(), &*it.spec.hostname)).collect()
+        snapshot.agents.iter().map(|it| (it.id.as_str(), &*it.spec.hostname)).collect()
+    }
+}
+
+/// The details and the progress are left out: each change of a label would begin another series.
+fn add_problems(samples: &mut Samples, findings: &[Finding]) {
+    let distinct = BTreeSet::from_iter(findings.iter().map(|Finding { problem, .. }| {
+        let state = problem.state.split_once(", ").map_or(&*problem.state, |it| it.0);
+        (problem.kind, &*problem.name, state)
+    }));
+    for (kind, name, state) in distinct {
+        samples.add(ATTENTION, &[("kind", kind), ("name", name), ("state", state)], 1.0);
     }
 }
 
