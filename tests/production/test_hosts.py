@@ -77,6 +77,8 @@ class Losses(WithDatabase):
             self.assertIn("is presumed dead", one.log(SETUP) + two.log(SETUP))
             self.assertRegex(meros(one, "agents"), f"{three.address} .* reconnecting")
             self.assertEqual(tasks(one, "keeper"), keepers)
+            lost = next(task for task, address in keepers.items() if address == three.address)
+            self.assert_refused(one, f"logs {lost}", "unless its host is down")
 
             self.assert_refused(one, f"host remove {two.address} --yes", f"no majority without {three.address}")
             meros(one, f"host remove {three.address} --yes")

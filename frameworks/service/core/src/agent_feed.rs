@@ -39,7 +39,9 @@ impl AgentState {
         match self {
             Self::Active => "",
             Self::Disconnected | Self::Recovered => ", which is disconnected",
-            Self::Deactivated => ", which is deactivated until `meros agent reactivate`",
+            Self::Deactivated => {
+                ", which has a full disk or is deactivated: see `meros agent list`"
+            }
             Self::Draining => ", which is drained until `meros agent reactivate`",
             Self::Unreachable => ", which is unreachable",
             Self::Gone => ", which is gone",

@@ -89,6 +89,11 @@ impl Agents {
         Self::at(master, "/slaves").await
     }
 
+    /// Whether some aren't registered. A master that has never met them doesn't know their tasks.
+    pub(super) fn are_some_away(&self) -> bool {
+        !self.recovered_slaves.is_empty() || !self.unreachable_slaves.is_empty()
+    }
+
     /// Agents that allow both get plain text only if the master does: the user may lack the authority then.
     pub async fn at(master: &Api, path: &str) -> Result<Self, Failure> {
         let mut agents: Self = master.get(path).await?;

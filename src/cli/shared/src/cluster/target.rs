@@ -4,6 +4,7 @@
 
 use serde_json::Value;
 
+use super::agents::Agents;
 use super::containers::container_of;
 use super::frameworks;
 use super::names::GENERATED_PART_MIN;
@@ -42,11 +43,16 @@ impl Target {
             return Ok(found);
         }
         let all: Value = master.get(frameworks::WITHOUT_TASKS).await.unwrap_or_default();
-        match frameworks::named(&all, wanted).and_then(|it| it["id"].as_str()) {
-            Some(id) => Ok(Self::Framework(id.to_owned())),
-            None => Err(Failure::new(format!("no task id contains {wanted:?}"))
-                .hint("`meros task list --all` lists them; `meros why NAME` explains an app or job without one")),
+        if let Some(id) = frameworks::named(&all, wanted).and_then(|it| it["id"].as_str()) {
+            return Ok(Self::Framework(id.to_owned()));
         }
+        let mut what = format!("no task id contains {wanted:?}");
+        if Agents::of(master).await.is_ok_and(|it| it.are_some_away()) {
+            what.push_str(", unless its host is down: see `meros agent list`");
+        }
+        Err(Failure::new(what).hint(
+            "`meros task list --all` lists them; `meros why NAME` explains an app or job without one",
+        ))
     }
 
     /// The same without frameworks.
