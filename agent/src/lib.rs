@@ -8,6 +8,7 @@
 mod api;
 mod api_containers;
 mod background;
+pub mod boots;
 pub mod config;
 mod describe;
 mod dispatch;

@@ -56,10 +56,10 @@ pub(super) fn private_network() -> Option<&'static str> {
 /// Says what is wrong if the host has lost its address. One that it never had, as behind NAT, isn't lost.
 pub(crate) fn loss() -> Option<String> {
     if Mark::Copy.is_set() {
-        return Some(format!(
-            "this host is a copy of {}, and starts no role: `meros leave` empties it",
-            known()?
-        ));
+        return Some(
+            "this host is a copy of another one, and starts no role: `meros leave` empties it"
+                .to_owned(),
+        );
     }
     let (known, interface) = (known().filter(|it| !is_own(*it))?, interface()?);
     let command = if host::roles().contains(&Role::Master) { "init" } else { "join TOKEN" };
@@ -78,7 +78,7 @@ pub(super) async fn find_move(wanted: Option<IpAddr>) -> Result<Option<Move>, Fa
     };
     let Some(from) = known() else { return Ok(None) };
     if Mark::Copy.is_set() && wanted.is_none() {
-        return Err(copy(format!("this host is a copy of {from}")));
+        return Err(copy("this host is a copy of another one".to_owned()));
     }
     let followed = || first_address(&interface()?, from).filter(|_| !is_own(from));
     let change = wanted.or_else(followed).filter(|to| *to != from).map(|to| Move { from, to });
@@ -90,6 +90,14 @@ pub(super) async fn find_move(wanted: Option<IpAddr>) -> Result<Option<Move>, Fa
     if !is_own(from) && (change.is_some() || Mark::Copy.is_set()) && answers_elsewhere(from).await {
         Mark::Copy.set()?;
         return Err(copy(format!("this host is a copy of {from}, which is running")));
+    }
+    // At the same address, an older disk is a snapshot that somebody has restored.
+    let own = change.map_or(from, |it| it.to).to_string();
+    if wanted.is_none()
+        && let Some(other) = find_successor().await.filter(|it| *it != own)
+    {
+        Mark::Copy.set()?;
+        return Err(copy(format!("this host is an outdated copy of {other}, which has run since")));
     }
     Mark::Copy.clear()?;
     if let Some(loss) = loss().filter(|_| change.is_none()) {
@@ -131,6 +139,13 @@ fn addresses() -> impl Iterator<Item = (String, IpAddr)> {
             v4.or_else(|| Some(IpAddr::V6(address.as_sockaddr_in6()?.ip())))?,
         ))
     })
+}
+
+/// The address at which this host's agent has run from a newer disk.
+async fn find_successor() -> Option<String> {
+    let work_dir = host::settings(Role::Agent).ok()?.work_dir(Role::Agent);
+    let (id, identity) = (host::inventory().ok()?.id?, host::identity(Role::Agent).ok()??);
+    meros_agent::boots::find_successor(&work_dir, &id, identity).await
 }
 
 /// Whether an agent with this host's id proves itself at `address`.

@@ -82,7 +82,7 @@ class Host:
     def __repr__(self) -> str:
         return self.name
 
-    def switch_on(self) -> None:
+    def switch_on(self, is_cut_off: bool = False) -> None:
         """Boots, and starts the enabled services."""
         shell(f"mount -o loop,noinit_itable {self.folder}/disk.img {self.disk}")
         (self.folder / "boot_id").write_text(f"{uuid.uuid4()}\n")
@@ -116,7 +116,8 @@ class Host:
             ip link set eth0 up
             ip address add {self.address}/24 dev eth0
             ip route add default via {CLIENT}""")
-        self.reconnect()
+        if not is_cut_off:
+            self.reconnect()
         for name, command in self._services.items():
             self.start(name, command)
 

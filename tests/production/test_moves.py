@@ -81,6 +81,29 @@ class Addresses(WithDatabase):
             meros(one, "job run --image redis --network default -- timeout 10 redis-cli -h db ping")
             self.assertEqual((wait_until_up(one, one, two), tasks(one, "db")), (agents, before))
 
+    def test_an_outdated_copy_stays_out_while_its_original_is_off_unless_it_is_told_to_take_over(self):
+        with self.logs_on_failure():
+            one, two, copy = self.one, self.two, self.three
+            token, _ = self.init(one)
+            two.enable(SETUP, f"{MEROS} join {token} {OPTIONS}")
+            wait_until_ready(two)
+            self.start_database(one, two)
+            agents = wait_until_up(one, one, two)
+            two.switch_off()
+            copy.copy_from(two)
+            two.switch_on()
+            wait_until_ready(two, times=2)
+            two.switch_off()
+            copy.switch_on()
+            wait_for("the refusal", lambda: f"outdated copy of {two.address}" in copy.log(SETUP))
+            self.assertNotIn(copy.address, hosts(one))
+
+            copy.start("takeover", f"{MEROS} join {token} {OPTIONS} --advertise {copy.address}")
+            self.assertEqual(wait_until_up(one, one, copy), agents)
+            two.switch_on()
+            wait_for("the refusal", lambda: f"outdated copy of {copy.address}" in two.log(SETUP))
+            self.assert_serves(one, copy)
+
     @long_test
     def test_three_servers_move_one_by_one_swap_their_addresses_and_move_at_once(self):
         with self.logs_on_failure():
@@ -127,7 +150,10 @@ class Addresses(WithDatabase):
             copy.copy_from(two)
             copy.switch_on()
             agents = wait_until_up(one, one, copy, other)
-            two.switch_on()
+            # Without an answer of the masters, it starts its roles.
+            two.switch_on(is_cut_off=True)
+            wait_for("its agent", lambda: "agent" in two.children(SETUP))
+            two.reconnect()
             eventually(one, f"{MEROS} status | grep 'duplicate.*{two.address} has a copy'")
             wait_for("the master's refusal", lambda: f"copy of the one at {copy.address}" in two.log(SETUP))
             self.assertEqual({it["address"] for it in masters(one)}, {f"{it.address}:5050" for it in (one, copy, other)})

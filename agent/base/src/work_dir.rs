@@ -30,6 +30,9 @@ pub const TOKENLESS_EXECUTORS: &str = "executors.tokenless";
 /// The file in it that says where the masters were last.
 pub const MASTERS: &str = "masters";
 
+/// The file in it with the ids of the host's latest boots.
+pub const BOOTS: &str = "boots-v1";
+
 /// The file in it with the last agent's runtimes beside the built-in one.
 pub const RUNTIMES: &str = "runtimes-v1";
 

@@ -82,6 +82,7 @@ async fn run_role(
     let socket = config.executor_socket.path(work_dir.path());
     let (listeners, bound) = Listeners::open(&config, socket.as_deref()).await?;
     let host = Arc::new(describe::host(&config, &work_dir, bound.address).await?);
+    crate::boots::note(work_dir.path(), &host.boot_id);
     let recovery_began = std::time::Instant::now();
     let (log, records) = recovery::open_log(&config, &work_dir, &host)?;
 

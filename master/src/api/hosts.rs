@@ -174,7 +174,7 @@ impl Rows {
     fn add_absent_agent(&mut self, id: &AgentId, state: &str, location: Option<Location>) {
         let is_free = |it: &Location| self.0.get(&it.ip).is_none_or(|host| host.agents.is_empty());
         let host = match location.filter(is_free) {
-            Some(Location { hostname, ip }) => {
+            Some(Location { hostname, ip, .. }) => {
                 let host = self.at(&ip);
                 host.name = hostname;
                 host

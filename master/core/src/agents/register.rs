@@ -75,11 +75,11 @@ impl Master {
             Some(id) => self.reregister(now, id, spec, link, out),
             None => self.new_agent(now, spec, link, out),
         };
-        self.bind_agent(&registration.id, out);
-        self.agents.dead_hosts.remove(&registration.id);
         if let Some(agent) = self.agents.get_mut(registration.index) {
             agent.boot_id = boot_id;
         }
+        self.bind_agent(&registration.id, out);
+        self.agents.dead_hosts.remove(&registration.id);
         self.timers.set(Timer::Ping(registration.index), now.mono + self.config.ping_interval);
 
         let removed_frameworks = self.removed_among(&tasks, &frameworks, &operations);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::AUTHORIZATION;
-use meros_api::history::Event;
 use maud::{Markup, html};
+use meros_api::history::Event;
 use meros_master_core::{AgentView, Answer, FrameworkView, Input, ReplyTo, Snapshot, Task};
 use meros_master_term::directory::{BATCH, MARATHON};
 use meros_master_term::request::Request;

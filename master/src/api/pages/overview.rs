@@ -10,8 +10,8 @@ use meros_web::{Link, Page, cells, show};
 
 use super::context::Context;
 use super::{agents, attention, charts, frameworks, live, ports, tasks};
-use crate::history::status_message;
 use crate::api::agent_states;
+use crate::history::status_message;
 
 const FAILURES_SHOWN: usize = 5;
 

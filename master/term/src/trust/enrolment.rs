@@ -12,7 +12,9 @@ use std::time::SystemTime;
 use meros_master_core::registry::{Theft, Trust};
 use meros_proto::ids::AgentId;
 use meros_proto::trust::enrolment_server::Enrolment;
-use meros_proto::trust::{EnrolRequest, Enrolled, PublicKey, RenewRequest};
+use meros_proto::trust::{
+    EnrolRequest, Enrolled, LastBoot, LocateRequest, PublicKey, RenewRequest,
+};
 use meros_proto::versions;
 use meros_runtime::server::Connection;
 use meros_runtime::tls::Party;
@@ -202,6 +204,17 @@ impl Enrolment for EnrolmentService {
             names.insert(0, holder_name(shown.holder()));
         }
         self.certify(&trust, shown.party(), &point, &names).map(Response::new)
+    }
+
+    async fn locate(&self, request: Request<LocateRequest>) -> Result<Response<LastBoot>, Status> {
+        let shown = request.extensions().get::<Connection>().and_then(|it| it.certificate.clone());
+        let found = self.read(|registry| {
+            let (state, id) = (registry.state(), AgentId::parse(&request.get_ref().agent_id).ok()?);
+            let is_own = state.holders().of(&id) == Some(shown?.holder());
+            state.location(&id).filter(|_| is_own).cloned()
+        })?;
+        let found = found.ok_or_else(|| Status::not_found("its certificate has no such agent"))?;
+        Ok(Response::new(LastBoot { ip: found.ip, boot_id: found.boot }))
     }
 }
 

@@ -12,16 +12,18 @@ use crate::registry::{Rejected, State};
 pub struct Location {
     pub hostname: String,
     pub ip: String,
+    /// The id of the host's boot. A disk that hasn't seen it is an outdated copy.
+    pub boot: String,
 }
 
-/// An agent has registered from a new location. It is kept while the agent is admitted or unreachable.
+/// An agent has registered from a new location, or after a reboot. That is kept while the agent is admitted or unreachable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentLocated {
     pub agent: AgentId,
     pub location: Location,
 }
 
-field_struct!(Location { hostname, ip });
+field_struct!(Location { hostname, ip, boot });
 field_struct!(AgentLocated { agent, location });
 
 impl Operation for AgentLocated {

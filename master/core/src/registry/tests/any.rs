@@ -75,7 +75,8 @@ fn activity_op() -> impl Strategy<Value = Op> {
         (agent(), proptest::collection::btree_map("[ab]", "[xy]", 0..2))
             .prop_map(|(agent, labels)| AgentLabelled { agent, labels }.into()),
         (agent(), "[hk]").prop_map(|(agent, ip)| {
-            AgentLocated { agent, location: Location { hostname: "host".to_owned(), ip } }.into()
+            let location = Location { hostname: "host".to_owned(), ip, boot: "boot".to_owned() };
+            AgentLocated { agent, location }.into()
         }),
         (agent(), "[hk]").prop_map(|(agent, holder)| AgentBound { agent, holder }.into()),
         agent().prop_map(|agent| DrainStopped { agent }.into()),

@@ -127,6 +127,7 @@ fn a_snapshot_with_the_location_of_an_agent_can_be_read() {
     let location =
         state.location(&AgentId::parse("c-S1").expect("a valid id")).expect("it has one");
     assert_eq!((&*location.hostname, &*location.ip), ("db.example.com", "10.0.0.2"));
+    assert_eq!(location.boot, "boot");
     assert_eq!((state.snapshot_kind(), &state.encode()[..]), (kind, &sample[..]));
 }
 
