@@ -585,6 +585,7 @@ paths:
                         autoscale: {$ref: '#/components/schemas/AutoscaleStatus'}
                         rolledBack: {type: string, description: 'Why the last update was rolled back; unknown after a failover'}
                         waitsForVolume: {type: string, description: 'Why no agent can give a waiting instance its named volumes'}
+                        absentHosts: {type: array, items: {type: string}, description: 'The hosts of its instances whose agents do not answer'}
                         routeNotes: {type: array, items: {type: string}, description: 'Why the route is not stored, and labels of marathon-lb without effect'}
                         lastRestart: {type: object, properties: {taskId: {type: string}, at: {type: string}}}
         default: {$ref: '#/components/responses/Error'}

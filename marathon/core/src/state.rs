@@ -214,6 +214,7 @@ impl Marathon {
             rollbacks: Arc::clone(&self.reconciler.rollbacks),
             route_problems: self.routes.problems(),
             autoscaling: self.autoscaler.reports(),
+            absent_agents: Arc::clone(self.agents.absent()),
         });
         self.snapshot = Some(Arc::clone(&view));
         view

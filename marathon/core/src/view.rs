@@ -6,7 +6,7 @@
 //!
 //! It is rendered outside the core. What a caller may see of it is filtered there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,6 +69,8 @@ pub struct View {
     pub route_problems: Arc<BTreeMap<PathId, String>>,
     /// The autoscaler's last decisions, since this process leads.
     pub autoscaling: Arc<BTreeMap<PathId, Arc<Report>>>,
+    /// The agents that don't answer. Their tasks keep the last state that was heard.
+    pub absent_agents: Arc<BTreeSet<AgentId>>,
 }
 
 impl View {

@@ -1,6 +1,6 @@
 //! `GET /v2/statuses`: the state of apps, pods and groups, as the pages show it. Only in Meros.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meros_api::apps;
@@ -68,6 +68,7 @@ fn of_app(view: &View, app: &RunSpec, status: &Status) -> apps::Status {
         rolled_back: view.rollback_of(app).map(|it| it.to_string()),
         route_notes: status::route_notes(view, app),
         waits_for_volume: awaited_volume(view, app, status).map(str::to_owned),
+        absent_hosts: absent_hosts(view, app),
         last_task_failure: view.failures.get(&app.id).map(|it| task_failure(it)),
         last_restart: restart
             .map(|it| apps::Restart { task_id: it.task.to_string(), at: it.at.to_string() }),
@@ -79,6 +80,13 @@ fn progress(Progress { updated, instances, waits_for, failure }: Progress) -> ap
     let failure =
         failure.map(|it| apps::FetchFailure { message: it.message, attempts: it.attempts });
     apps::Progress { updated, instances, waits_for, failure }
+}
+
+fn absent_hosts(view: &View, app: &RunSpec) -> Vec<String> {
+    let counted = view.instances_of(&app.id).filter(|instance| instance.counts());
+    let agents = counted.filter_map(|instance| Some(&instance.task.as_ref()?.agent));
+    let absent = agents.filter(|agent| view.absent_agents.contains(&agent.id));
+    Vec::from_iter(BTreeSet::from_iter(absent.map(|agent| agent.hostname.to_string())))
 }
 
 /// Why no agent can give a waiting instance its named volumes.

@@ -50,6 +50,8 @@ pub struct Status {
     pub route_notes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for_volume: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub absent_hosts: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_task_failure: Option<TaskFailure>,
     #[serde(skip_serializing_if = "Option::is_none")]

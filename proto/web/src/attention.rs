@@ -70,7 +70,8 @@ pub fn agent_trouble(id: &str, state: &str) -> Option<String> {
                 .to_owned()
         }
         "silent" => "its heartbeats have stopped".to_owned(),
-        "unreachable" => format!("its tasks may still run; {}", remove()),
+        "unreachable" => format!(
+            "its tasks may still run; {}; if it is back after weeks: `sudo meros join TOKEN` there", remove()),
         _ => format!("the master waits for it; {}", remove()),
     })
 }
@@ -153,10 +154,22 @@ pub fn is_troubled_app(state: &str) -> bool {
 /// `app` is one of `/v2/statuses`.
 pub fn of_app(app: &Value) -> Option<Problem> {
     let kind = ["app", "pod"].into_iter().find(|kind| app["kind"] == *kind)?;
-    let state = Some(text(&app["state"])).filter(|it| is_troubled_app(it))?;
+    let absent = Vec::from_iter(app["absentHosts"].as_array().into_iter().flatten().map(text));
+    let state = match text(&app["state"]) {
+        state if is_troubled_app(state) => state,
+        // Otherwise nobody would learn of it for over a minute, or for ten after a failover.
+        _ if !absent.is_empty() => "silent",
+        _ => return None,
+    };
     let mut detail = format!("{} of {} up", app["up"], app["wanted"]);
     if let Some(count @ 1..) = app["restarts"].as_u64() {
         detail += &format!(", {count} {}", if count == 1 { "restart" } else { "restarts" });
+    }
+    if let Some((first, others)) = absent.split_first() {
+        detail += &format!("; its host {first} doesn't answer");
+        if !others.is_empty() {
+            detail += &format!(", nor do {} more", others.len());
+        }
     }
     let of_update = app["progress"]["failure"]["message"].as_str();
     let cause = match state {

@@ -34,6 +34,10 @@ pub enum AgentState {
 }
 
 impl AgentState {
+    fn is_absent(self) -> bool {
+        matches!(self, Self::Disconnected | Self::Recovered | Self::Unreachable)
+    }
+
     /// Follows an agent's name in a sentence that says why a task waits for it.
     pub fn aside(self) -> &'static str {
         match self {
@@ -83,6 +87,7 @@ pub struct AgentFeed {
     /// How many agents have the same runtimes. Unreachable and gone ones aren't counted.
     runtimes: BTreeMap<Option<Arc<Runtimes>>, usize>,
     has_new_runtimes: bool,
+    absent: Arc<BTreeSet<AgentId>>,
     /// Of all agents. The runtimes of each have it.
     cni_networks: Arc<BTreeSet<String>>,
 }
@@ -145,6 +150,11 @@ impl AgentFeed {
         self.agents.iter()
     }
 
+    /// The agents that don't answer, and may come back.
+    pub fn absent(&self) -> &Arc<BTreeSet<AgentId>> {
+        &self.absent
+    }
+
     /// Adds what only the feed says to an agent from an offer or a list.
     pub fn complete(&self, agent: &mut Agent) {
         let known = self.get(&agent.id).and_then(|known| known.agent.as_ref());
@@ -190,6 +200,13 @@ impl AgentFeed {
         }
         if self.agents.get(&id) == known.as_ref() {
             return None;
+        }
+        let is_absent = known.as_ref().is_some_and(|it| it.state.is_absent());
+        if is_absent != self.absent.contains(&id) {
+            let absent = Arc::make_mut(&mut self.absent);
+            if !absent.remove(&id) {
+                absent.insert(id.clone());
+            }
         }
         let runtimes_of = |known: &KnownAgent| Some(known.agent.as_ref()?.runtimes.clone());
         let after = known.as_ref().and_then(runtimes_of);

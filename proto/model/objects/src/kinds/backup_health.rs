@@ -52,7 +52,7 @@ impl Table {
         } else if status.is_overdue(now) {
             add("overdue", format!("the run of {} has not ended", status.due));
         } else if let Some(error) = status.error {
-            add("failed", error);
+            add("failed", format!("{error}; `meros backup run` tries again"));
         } else if !missing.is_empty() {
             add("incomplete", format!("there is no volume {}", missing.join(", ")));
         }

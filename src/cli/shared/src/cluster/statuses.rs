@@ -69,6 +69,8 @@ pub struct Status {
     pub rolled_back: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) waits_for_volume: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) absent_hosts: Vec<String>,
 }
 
 impl From<apps::Status> for Status {
@@ -98,6 +100,7 @@ impl From<apps::Status> for Status {
             route_notes: it.route_notes,
             rolled_back: it.rolled_back,
             waits_for_volume: it.waits_for_volume,
+            absent_hosts: it.absent_hosts,
         }
     }
 }
