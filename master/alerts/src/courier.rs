@@ -10,13 +10,14 @@ use meros_master_secrets::Secrets;
 use meros_master_term::identity::Identity;
 use meros_master_term::objects::ObjectError;
 use meros_notify::{
-    AllowedHost, BadRecipient, Destination, MailServer, SendError, Webhook, chat_text,
+    AllowedHost, BadRecipient, Destination, MailServer, Refusal, SendError, Webhook, chat_text,
     parse_mailbox,
 };
 use meros_objects::kinds::alert_policy::AlertPolicy;
 use meros_objects::kinds::alert_receiver::Channel;
 use meros_objects::{Key, Object};
 use serde_json::json;
+use tracing::warn;
 
 pub const NO_MAIL_SERVER: &str =
     "the cluster has no mail server: its admin sets one with `meros alert configure`";
@@ -34,6 +35,8 @@ pub(crate) enum Undelivered {
     Send(#[from] SendError),
     #[error(transparent)]
     Recipient(#[from] BadRecipient),
+    #[error(transparent)]
+    Address(Refusal),
     #[error("its URL or the mail server's password can't be read: {0}")]
     Credentials(#[from] ObjectError),
     #[error("{NO_MAIL_SERVER}")]
@@ -104,6 +107,13 @@ impl Courier {
             own_name: self.hostname.clone(),
         };
         let allowed = [server.destination.as_allowed()];
-        Ok(server.send(&allowed, to, &message.subject(), message.mail_text()).await?)
+        // Another attempt would repeat the mail to the other addresses.
+        for refusal in server.send(&allowed, to, &message.subject(), message.mail_text()).await? {
+            if message.is_test() {
+                return Err(Undelivered::Address(refusal));
+            }
+            warn!("an alert has reached only some addresses: {refusal}");
+        }
+        Ok(())
     }
 }

@@ -16,5 +16,5 @@ mod webhook;
 
 pub use error::{BadRecipient, SendError};
 pub use hosts::{AllowedHost, Destination};
-pub use mail::{MailServer, Mailbox, parse_mailbox};
+pub use mail::{MailServer, Mailbox, Refusal, parse_mailbox};
 pub use webhook::{Webhook, chat_text};

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 
+use lettre::address::Envelope;
 pub use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
@@ -29,19 +30,27 @@ pub struct MailServer {
     pub own_name: String,
 }
 
+/// The server takes no mail for one of several addresses.
+#[derive(Debug, thiserror::Error)]
+#[error("{address} gets nothing: {why}")]
+pub struct Refusal {
+    address: String,
+    why: SendError,
+}
+
 pub fn parse_mailbox(address: &str) -> Result<Mailbox, BadRecipient> {
     is_short_line(address).then(|| address.parse().ok()).flatten().ok_or(BadRecipient::Mailbox)
 }
 
 impl MailServer {
-    /// Sends one mail of plain text to all of `to`.
+    /// Sends one mail of plain text to all of `to`. Returns the refusals if it has reached only some.
     pub async fn send(
         &self,
         allowed: &[AllowedHost],
         to: &[String],
         subject: &str,
         text: String,
-    ) -> Result<(), SendError> {
+    ) -> Result<Vec<Refusal>, SendError> {
         let mut mail = lettre::Message::builder().from(self.from.clone());
         for address in to {
             mail = mail.to(parse_mailbox(address)?);
@@ -52,13 +61,30 @@ impl MailServer {
             .header(ContentType::TEXT_PLAIN)
             .body(text)
             .map_err(|error| SendError::permanent(&self.destination.host, &error))?;
-        in_time(self.deliver(allowed, &mail)).await
+        let (envelope, content) = (mail.envelope(), mail.formatted());
+        let error = match in_time(self.deliver(allowed, (envelope, &content))).await {
+            Err(error) if error.is_permanent() && to.len() > 1 => error,
+            delivered => return delivered.map(|()| Vec::new()),
+        };
+        // One mailbox that was deleted ends the whole dialogue, and must not silence the others.
+        let mut refusals = Vec::new();
+        for address in envelope.to() {
+            let single = Envelope::new(envelope.from().cloned(), vec![address.clone()]);
+            let single = single.expect("it has a recipient");
+            match in_time(self.deliver(allowed, (&single, &content))).await {
+                Err(why) if why.is_permanent() => {
+                    refusals.push(Refusal { address: address.to_string(), why });
+                }
+                delivered => delivered?,
+            }
+        }
+        if refusals.len() == envelope.to().len() { Err(error) } else { Ok(refusals) }
     }
 
     async fn deliver(
         &self,
         allowed: &[AllowedHost],
-        mail: &lettre::Message,
+        mail: (&Envelope, &[u8]),
     ) -> Result<(), SendError> {
         let addresses = self.destination.resolve(allowed).await?;
         let encryption = match self.login {
@@ -81,7 +107,7 @@ impl MailServer {
     async fn submit(
         &self,
         addresses: &[SocketAddr],
-        mail: &lettre::Message,
+        (envelope, content): (&Envelope, &[u8]),
         encryption: Encryption,
     ) -> Result<(), smtp::Failure> {
         let server = (&*self.destination.host, addresses);
@@ -89,7 +115,7 @@ impl MailServer {
         if let Some((user, password)) = self.login.clone() {
             connection.auth(DEFAULT_MECHANISMS, &Credentials::new(user, password)).await?;
         }
-        connection.send(mail.envelope(), &mail.formatted()).await?;
+        connection.send(envelope, content).await?;
         // The mail is accepted, whatever happens now.
         let _ = connection.quit().await;
         Ok(())

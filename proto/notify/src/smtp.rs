@@ -1,7 +1,7 @@
 //! Connects to a mail server, and trusts the same certificates as all other clients.
 
 use std::error::Error;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use lettre::transport::smtp;
 use lettre::transport::smtp::client::{AsyncSmtpConnection, CertificateStore, TlsParameters};
@@ -30,7 +30,11 @@ pub(crate) async fn connect(
     encryption: Encryption,
     trust: impl FnOnce() -> &'static Trust,
 ) -> Result<AsyncSmtpConnection, Failure> {
-    let hello = ClientId::Domain(own_name.to_owned());
+    let hello = match own_name.parse() {
+        Ok(IpAddr::V4(address)) => ClientId::Ipv4(address),
+        Ok(IpAddr::V6(address)) => ClientId::Ipv6(address),
+        Err(_) => ClientId::Domain(own_name.to_owned()),
+    };
     let tls = || {
         let builder = TlsParameters::builder(host.into()).certificate_store(CertificateStore::None);
         builder

@@ -159,6 +159,7 @@ fn take_mail(mut stream: TcpStream, mails: &Mutex<Vec<String>>) -> io::Result<()
         let reply = match (is_data, line.as_str()) {
             (true, ".") => "250 taken",
             (true, _) => continue,
+            (false, "RCPT TO:<gone@a.test>") => "550 no such user",
             (false, "DATA") => "354 go on",
             (false, "QUIT") => "221 bye",
             (false, _) if line.starts_with("EHLO") => "250-mail\r\n250 AUTH PLAIN",

@@ -57,7 +57,9 @@ async fn a_problem_that_lasts_and_its_end_reach_each_receiver_once() {
     ok(format!("alert create patient --webhook {} --after 1hrs", patient.url())).await;
     ok(format!("alert create disks --webhook {} --after 1s --kinds backup", of_backups.url()))
         .await;
-    ok("alert create ops --mail ann@a.test,bob@a.test --after 1s".into()).await;
+    ok("alert create ops --mail gone@a.test,ann@a.test,bob@a.test --after 1s".into()).await;
+    let partly = run(&dev.home, &dev.master, "alert test ops").await;
+    check(&partly, 1, &["gone@a.test gets nothing"]);
     ok("alert test chat".into()).await;
     assert_eq!(hook.about("chat")[0]["status"], "test");
     dev.is_whole().await;
@@ -70,7 +72,8 @@ async fn a_problem_that_lasts_and_its_end_reach_each_receiver_once() {
     let texts = String::from_iter(hook.messages().iter().map(|it| text(&it["text"])));
     assert!(texts.contains("[meros] FIRING app /web (waiting): 0 of 1 up"), "{texts}");
     let letter = mail.gets("Subject: [meros] FIRING app /web").await;
-    assert!(letter.contains("RCPT TO:<ann@a.test>\nRCPT TO:<bob@a.test>"), "{letter}");
+    assert!(letter.contains("RCPT TO:<ann@a.test>"), "{letter}");
+    mail.gets("RCPT TO:<bob@a.test>").await;
     let shown = shows(&dev.home, &dev.master, "alert show chat", "yes").await;
     assert!(shown.contains("/web") && shown.contains("waiting"), "{shown}");
 
@@ -96,7 +99,7 @@ async fn a_problem_that_lasts_and_its_end_reach_each_receiver_once() {
     assert_eq!((of_backups.requests().len(), patient.requests().len()), (1, 0));
     assert_eq!(
         mail.mails().iter().filter(|it| it.contains("FIRING app /web (waiting):")).count(),
-        1
+        2
     );
     dev.stop().await;
 }

@@ -65,7 +65,11 @@ impl Notifier {
         let server = self.flags.mail_server(&self.hostname);
         let server = server.ok_or(Permanent("there is no --mail-server".into()))?;
         let (allowed, to) = (&self.flags.notify_hosts, [address.to_owned()]);
-        server.send(allowed, &to, &message.subject, message.text).await.map_err(undelivered)
+        server
+            .send(allowed, &to, &message.subject, message.text)
+            .await
+            .map(drop)
+            .map_err(undelivered)
     }
 }
 

@@ -46,6 +46,10 @@ enum Status {
 }
 
 impl Message {
+    pub fn is_test(&self) -> bool {
+        self.alerts.iter().any(|it| it.status == Status::Test)
+    }
+
     /// `None` if the receiver has taken all of `alerts`.
     pub fn of_unsent(origin: Origin<'_>, alerts: &[Alert]) -> Option<Self> {
         let entries = Vec::from_iter(alerts.iter().filter(|it| !it.sent).map(|alert| Entry {
