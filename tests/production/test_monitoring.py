@@ -59,7 +59,7 @@ class Monitoring(WithDatabase):
             for target in (one, two):
                 wait_for("the app's use", lambda target=target: 'meros_app_memory_used_bytes{namespace="shop"' in scrape(one, target, shop))
             self.assertIn('meros_app_instances_up{namespace="shop",framework="marathon",app="/shop/web"} 1', scrape(one, two, shop))
-            self.assertNotRegex(scrape(one, two, shop), "blog|meros_host|meros_master")
+            self.assertNotRegex(scrape(one, two, shop), 'blog|meros_host|meros_master|app="/shop"')
             meros(one, "app remove blog/web")
             eventually(one, f"{MEROS} namespace remove blog --yes")
             meros(one, "namespace create blog --adopt")

@@ -150,7 +150,7 @@ fn add_problems(samples: &mut Samples, findings: &[Finding]) {
 }
 
 fn add_app(samples: &mut Samples, api: &Api, app: &Value) {
-    let Ok(app) = Status::deserialize(app) else { return };
+    let Some(app) = Status::deserialize(app).ok().filter(|it| it.kind != "group") else { return };
     let role = app.role.as_deref().unwrap_or_default();
     let namespace = api.objects.read(|it| it.table.namespace_of_role(role));
     let labels = &[("namespace", namespace), ("framework", MARATHON), ("app", &app.id)];
