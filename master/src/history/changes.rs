@@ -26,7 +26,7 @@ pub(crate) fn observer(recorder: Arc<Recorder>) -> Observer {
         let Change { principal, method, uri, call, created, status } = change;
         let subject = subject(uri, created);
         let message = match status {
-            _ if NO_CHANGES.iter().any(|it| subject.starts_with(it)) => return,
+            _ if !is_change(&subject) => return,
             Some(200..300) => String::new(),
             Some(300..500) => return,
             Some(status) => format!("it may have had no effect: the answer was {status}"),
@@ -47,6 +47,11 @@ pub(crate) fn observer(recorder: Arc<Recorder>) -> Observer {
             },
         );
     })
+}
+
+fn is_change(subject: &str) -> bool {
+    let path = subject.split('?').next().unwrap_or_default();
+    path.ends_with(meros_api::upgrades::PATH) || !NO_CHANGES.iter().any(|it| path.starts_with(it))
 }
 
 /// The shortest path of what a request has changed or `created`.
