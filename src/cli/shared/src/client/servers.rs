@@ -214,7 +214,9 @@ impl Servers {
         if self.heard.borrow().as_ref().is_some_and(is_recent) {
             return Ok(());
         }
-        let url = format!("{base}{}", self.probe_path);
+        // A master lets nobody through to an agent without a credential, and would log each refusal.
+        let server = base.split_once("/agent/").filter(|it| !it.0.ends_with('/'));
+        let url = format!("{}{}", server.map_or(base, |it| it.0), self.probe_path);
         if tokio::time::timeout(PROBE_TIMEOUT, self.http.get(&url)).await.is_ok() {
             return Ok(());
         }
