@@ -113,10 +113,19 @@ async fn send_to_all(
     patience: Duration,
 ) -> Result<(), Failure> {
     let send = async |host: &mut Host| {
-        let began = Instant::now();
+        let (began, mut has_warned) = (Instant::now(), false);
         loop {
             match host.send(package).await {
                 Err(failure) if is_passing(&failure) && began.elapsed() < patience => {
+                    if !failure.has_status(StatusCode::LOCKED)
+                        && !std::mem::replace(&mut has_warned, true)
+                    {
+                        errln!(
+                            "warning: sending it to {} again: {}",
+                            escape(host.name()),
+                            failure.what()
+                        );
+                    }
                     tokio::time::sleep(CHECK_INTERVAL).await;
                     // Another command may have sent it meanwhile.
                     if let Ok(Some(now)) = hosts::installation_of(&host.agent).await {
@@ -125,7 +134,13 @@ async fn send_to_all(
                 }
                 sent => {
                     let about = format!("{} on {}", package.name, host.name());
-                    return sent.map_err(|it| it.about(&about).hint("no host has installed it"));
+                    return sent.map_err(|failure| {
+                        let hint = match is_passing(&failure) {
+                            true => "no host has installed it. Repeat this command, on a slow network with a longer --timeout",
+                            false => "no host has installed it",
+                        };
+                        failure.about(&about).hint(hint)
+                    });
                 }
             }
         }
