@@ -1,8 +1,11 @@
 //! `meros agent reserve` and `meros agent unreserve`: dynamic reservations of an agent's resources.
 
+use meros_api::sessions::Identity;
+use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::which::Which;
 use meros_cli_shared::failure::Failure;
 use meros_proto::resources::{Reservation, ReservationFormat, Resources, Role};
+use meros_sdk::http::StatusCode;
 use serde_json::{Value, json};
 
 /// Arguments of both verbs.
@@ -16,7 +19,7 @@ pub(crate) struct Flags {
     /// Resources, such as `cpus:2;mem:1024;ports:[31000-31005]`
     #[arg(long, value_name = "RESOURCES", value_parser = resources)]
     resources: Resources,
-    /// The principal of the reservation, if the master authenticates operators
+    /// The principal of the reservation [default: yours]
     #[arg(long)]
     principal: Option<String>,
 }
@@ -34,11 +37,18 @@ pub(crate) async fn unreserve(flags: Flags) -> Result<(), Failure> {
 async fn change(flags: &Flags, call: &str, done: &str) -> Result<(), Failure> {
     let master = flags.which.master();
     let agent = flags.which.find(&master).await?;
-    let order = json!({
-        "agent_id": { "value": agent.id },
-        "resources": reserved(&flags.resources, &flags.role, flags.principal.as_deref()),
-    });
-    let changed = master.operator_call(call, order).await;
+    let order = async |principal: Option<&str>| {
+        let resources = reserved(&flags.resources, &flags.role, principal);
+        let order = json!({"agent_id": {"value": agent.id}, "resources": resources});
+        master.operator_call(call, order).await.map(drop)
+    };
+    let principal = principal(&master, flags.principal.as_ref()).await;
+    let mut changed = order(principal.as_deref()).await;
+    // A reservation from before the cluster had users has no principal.
+    let is_missing = changed.as_ref().is_err_and(|it| it.has_status(StatusCode::CONFLICT));
+    if is_missing && principal != flags.principal && order(None).await.is_ok() {
+        changed = Ok(());
+    }
     changed.map_err(|failure| {
         failure.or_hint(format!(
             "`meros agent show {}` shows what it has, and what is reserved",
@@ -47,6 +57,14 @@ async fn change(flags: &Flags, call: &str, done: &str) -> Result<(), Failure> {
     })?;
     outln!("{} of agent {} {done} role {}", flags.resources, agent.id, flags.role);
     Ok(())
+}
+
+/// A master that authenticates operators takes only the caller's.
+pub(super) async fn principal(master: &Api, given: Option<&String>) -> Option<String> {
+    match given {
+        Some(given) => Some(given.clone()),
+        None => master.get::<Identity>("/auth/whoami").await.ok()?.principal,
+    }
 }
 
 fn reserved(resources: &Resources, role: &Role, principal: Option<&str>) -> Value {

@@ -25,7 +25,7 @@ pub(crate) enum Verb {
         /// Where tasks find it, relative to their sandbox [default: its name]
         #[arg(long)]
         path: Option<String>,
-        /// The principal of the volume, if the master authenticates operators
+        /// The principal of the volume [default: yours]
         #[arg(long)]
         principal: Option<String>,
     },
@@ -76,6 +76,7 @@ pub(super) async fn run(verb: Verb) -> Result<(), Failure> {
                 .hint("`meros agent reserve` reserves it")
             })?;
             disk["scalar"] = json!({"value": wanted});
+            let principal = super::reserve::principal(&master, principal.as_ref()).await;
             disk["disk"]["persistence"] = json!({"id": volume.name, "principal": principal});
             let path = path.as_ref().unwrap_or(&volume.name);
             disk["disk"]["volume"] = json!({"container_path": path, "mode": "RW"});
