@@ -56,7 +56,7 @@ pub(crate) async fn leave(flags: Leave) -> Result<(), Failure> {
             let agent = inventory().await?;
             require(
                 agent.volumes + agent.named_volumes.len() == 0,
-                "this copy of a host has copies of its volumes",
+                "this copy of a host has copies of its volumes, and data that was written here is nowhere else",
             )
             .map_err(|it| it.hint("--force deletes them here, and leaves the original alone"))?;
         }

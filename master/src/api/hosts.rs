@@ -74,7 +74,8 @@ pub(super) fn troubles(snapshot: &Snapshot, reports: &[Report]) -> Vec<Trouble> 
             add(
                 "duplicate",
                 format!(
-                    "{from} has a copy of the disk of {own}, and is refused: run `meros leave` on the copy"
+                    "{from} has a copy of the disk of {own}, and is refused: run `meros leave` there, or switch {own} \
+                     off if that is the wrong one"
                 ),
             );
         }

@@ -76,6 +76,8 @@ impl Master {
             None => self.new_agent(now, spec, link, out),
         };
         if let Some(agent) = self.agents.get_mut(registration.index) {
+            // The one that was refused may be the one that registers now.
+            agent.duplicate.take_if(|_| agent.boot_id != boot_id);
             agent.boot_id = boot_id;
         }
         self.bind_agent(&registration.id, out);

@@ -47,6 +47,12 @@ fn a_copy_is_refused_and_reported_while_the_connected_agent_answers() {
     let view = cluster.view().agents[0].clone();
     assert!(view.connected);
     assert_eq!(view.duplicate.and_then(|it| it.address), Some([10, 0, 0, 9].into()));
+
+    // Once the connected one is switched off, the other is no duplicate any more.
+    assert!(!is_taken_from_other_boot(&mut cluster, &agent));
+    cluster.wait(Duration::from_secs(6));
+    assert!(is_taken_from_other_boot(&mut cluster, &agent));
+    assert_eq!(cluster.view().agents[0].duplicate, None);
 }
 
 #[test]
