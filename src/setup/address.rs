@@ -16,9 +16,10 @@ use tokio::sync::watch;
 use warp::http::Request;
 
 use super::host::{self, Mark};
-use super::role::{Role, route_address};
+use super::role::{Role, default_route_address, route_address};
 
-/// The file with the name of the interface that has the host's address.
+/// The file with the name of the interface that has the host's address. A second line has that address if the roles
+/// find it by themselves, as converted ones may.
 const INTERFACE: &str = "interface-v1";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -35,6 +36,10 @@ pub(super) fn is_own(address: IpAddr) -> bool {
 
 /// The address under which the cluster knows this host.
 pub(super) fn known() -> Option<IpAddr> {
+    named().or_else(|| remembered(1)?.parse().ok())
+}
+
+fn named() -> Option<IpAddr> {
     host::roles().into_iter().find_map(|role| host::settings(role).ok()?.advertised_ip())
 }
 
@@ -108,17 +113,25 @@ pub(super) async fn find_move(wanted: Option<IpAddr>) -> Result<Option<Move>, Fa
 
 /// Notes the interface whose first address is the host's. A further address may move between hosts, so it isn't followed.
 pub(super) fn remember_interface() -> Result<(), Failure> {
-    let Some(known) = known().filter(|it| is_own(*it)) else { return Ok(()) };
+    let found = || Some(default_route_address()).filter(|it| !it.is_loopback());
+    let Some(known) = named().or_else(found).filter(|it| is_own(*it)) else { return Ok(()) };
     let name = addresses().find(|(_, address)| *address == known).map(|(name, _)| name);
-    match name.filter(|name| first_address(name, known) == Some(known)) {
-        name if name == interface() => Ok(()),
-        Some(name) => host::write(&host::file(INTERFACE), &format!("{name}\n"), 0o644),
-        None => host::remove_file(&host::file(INTERFACE)),
+    let Some(name) = name.filter(|name| first_address(name, known) == Some(known)) else {
+        return host::remove_file(&host::file(INTERFACE));
+    };
+    let text = if named().is_some() { format!("{name}\n") } else { format!("{name}\n{known}\n") };
+    match fs::read_to_string(host::file(INTERFACE)) {
+        Ok(before) if before == text => Ok(()),
+        _ => host::write(&host::file(INTERFACE), &text, 0o644),
     }
 }
 
 fn interface() -> Option<String> {
-    Some(fs::read_to_string(host::file(INTERFACE)).ok()?.trim().to_owned())
+    remembered(0)
+}
+
+fn remembered(line: usize) -> Option<String> {
+    Some(fs::read_to_string(host::file(INTERFACE)).ok()?.lines().nth(line)?.trim().to_owned())
 }
 
 /// The first address of the family of `like` that other hosts could use.
