@@ -82,13 +82,20 @@ class Cluster:
             self.install(host, f"join {for_agents} --foreground {IMAGES}")
         for host in self.hosts:
             wait_until_ready(host)
-        self.authority.write_text(first.run("cat /etc/meros/cluster/authority.pem"))
-        self._tls = ssl.create_default_context(cafile=self.authority)
+        self.trust(first.run("cat /etc/meros/cluster/authority.pem"))
         self._tokens = {"admin": first.run("cat /etc/meros/cluster/admin.token").strip()}
         for team, ports in TEAMS.items():
             self.meros("namespace", "create", team, "--quota", "cpus:2;mem:2g", "--ports", ports)
-            self._tokens[team] = self.meros("token", "create", "ci", "--namespace", team, "--policy", "deployer").strip()
+            self._tokens[team] = self.meros("token", "create", "ci", "--namespace", team, "--policy", "deployer", "--expires", "never").strip()
         self.wait_until_whole()
+
+    def trust(self, authority: str) -> None:
+        self.authority.with_suffix(".new").write_text(authority)
+        self.authority.with_suffix(".new").replace(self.authority)
+        self._tls = self.tls_context()
+
+    def tls_context(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cafile=self.authority)
 
     def install(self, host: Host, line: str) -> None:
         host.enable(SETUP, f"{MEROS} {line}")
@@ -98,15 +105,17 @@ class Cluster:
             for name, log in host.logs().items():
                 print(f"== {name}", *log.splitlines()[-60:], sep="\n", file=sys.stderr)
 
-    def meros(self, *arguments: str, user: str = "admin") -> str:
-        """Runs a command as the administrator or a team, who has named all servers."""
-        environment = {
+    def environment(self, user: str) -> dict[str, str]:
+        """That of the administrator or a team, who has named all servers."""
+        return {
             "HOME": str(self.folder),
             "SSL_CERT_FILE": str(self.authority),
             "MEROS_TOKEN": self._tokens[user],
             "MEROS_MASTER": ",".join(host.address for host in self.servers),
         }
-        line = [str(MEROS), *arguments]
+
+    def meros(self, *arguments: str, user: str = "admin") -> str:
+        line, environment = [str(MEROS), *arguments], self.environment(user)
         done = subprocess.run(line, env=environment, input="", capture_output=True, text=True, timeout=120, check=False)
         assert done.returncode == 0, f"meros {' '.join(arguments)}\n{done.stdout}{done.stderr}"
         return done.stdout

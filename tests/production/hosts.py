@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import glob
 import os
 import shlex
 import signal
@@ -22,6 +23,13 @@ OWN = "/var/lib/meros/.host"
 DISK_BYTES = 1 << 30
 # EXT4_IOC_SHUTDOWN, and its flag that drops all that wasn't synced.
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, 2
+# Programs with these variables read the offset of their clock from /etc/faketimerc, once a second.
+SHIFTED_CLOCK = {
+    "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+    "FAKETIME_CACHE_DURATION": "1",
+    "LD_PRELOAD": "".join(glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")),
+}
+FAKETIME = " ".join(["env", *(f"{name}={value}" for name, value in SHIFTED_CLOCK.items())])
 
 
 def shell(script: str) -> str:
@@ -146,6 +154,8 @@ class Host:
 
     def renumber(self, number: int) -> None:
         """Gives it another address from its next boot on."""
+        names = self.folder.parent / "hosts"
+        names.write_text(names.read_text().replace(f"{self.address} {self.name}\n", f"10.0.0.{number} {self.name}\n"))
         self.number, self.address = number, f"10.0.0.{number}"
 
     def copy_from(self, original: Host) -> None:
@@ -190,6 +200,9 @@ class Host:
         """Starts a command now and at each boot."""
         self._services[name] = command
         self.start(name, command)
+
+    def disable_all(self) -> None:
+        self._services.clear()
 
     def start(self, name: str, command: str) -> None:
         """Starts a command in the background. Its process id is in /run/NAME.pid."""

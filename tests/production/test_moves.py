@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import glob
 import json
 from datetime import UTC, datetime
 
 from cluster import MEROS, ROOT, SETUP, join_tokens, long_test, wait_for, wait_until_ready
+from hosts import FAKETIME
 from test_hosts import OPTIONS, WithDatabase, masters, wait_for_redis
 from test_setup import eventually, meros, tasks
-
-# The roles read the offset of their clock from /etc/faketimerc, once a second.
-FAKETIME = "env FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_CACHE_DURATION=1 LD_PRELOAD=" + "".join(
-    glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
-)
 
 
 def hosts(server):

@@ -18,7 +18,7 @@ ZONE = "shop.test"
 def give_certificate(cluster: Cluster) -> None:
     shell(f"""
         cd {cluster.folder}
-        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=shop -keyout shop.key -out shop.crt \
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 -subj /CN=shop -keyout shop.key -out shop.crt \
             -addext 'subjectAltName=DNS:*.{ZONE}' -addext basicConstraints=CA:FALSE
         cat shop.crt shop.key >shop.pem""")
     cluster.meros("domain", "grant", ZONE, "shop")

@@ -1,24 +1,35 @@
-"""A cluster that begins with an earlier release, set up by hand. It is upgraded role by role, and then converted."""
+"""A cluster that begins with an earlier release, set up by hand. It is upgraded role by role, and then converted.
+
+From then on its hosts and commands have a clock that can be put forward.
+"""
 
 from __future__ import annotations
 
 import json
 import os
 import re
+import shutil
+import ssl
 from pathlib import Path
 
-from cluster import MEROS, PORT, Cluster, wait_until_ready
-from hosts import Host, Lan
+from cluster import MEROS, PORT, READY, SETUP, Cluster, wait_until_ready
+from hosts import FAKETIME, SHIFTED_CLOCK, Host, Lan
 from load import database
 from test_setup import eventually
 
 OLD_REDIS, OLD_PORT = "/old/redis", 6380
+# OpenSSL's X509_V_FLAG_NO_CHECK_TIME. This process keeps the real clock.
+AT_ANY_TIME = 0x200000
 
 
 class UpgradedCluster(Cluster):
     def __init__(self, lan: Lan, old: Path, agent_flags: str) -> None:
         super().__init__(lan)
         self._old, self._agent_flags = old, agent_flags
+        self.days_ahead = 0
+        # All hosts see this folder, as they would a mounted share.
+        self.folder.chmod(0o755)
+        self.program = Path(shutil.copy(MEROS, self.folder / "meros"))
 
     def begin(self) -> None:
         """Starts the earlier release, and a Redis on it."""
@@ -40,11 +51,11 @@ class UpgradedCluster(Cluster):
         eventually(first, f"curl -sf -X PUT -H 'Content-Type: application/json' -d '{definition}' localhost:8080/v2/apps{OLD_REDIS}")
 
     def upgrade(self) -> None:
-        """In the order of docs/operate.md."""
+        """In the order of docs/upgrade.md."""
         for role, hosts in (("master", self.servers), ("agent", self.agents), ("marathon", self.servers), ("batch", self.servers)):
             for host in hosts:
                 host.stop(role)
-                self._start(host, role, MEROS)
+                self._start(host, role, self.program)
                 self._wait_for_masters()
                 eventually(self.servers[0], f"{MEROS} agents | grep -c ' active ' | grep -x 3")
                 eventually(self.servers[0], f"curl -sf localhost:8080/v2/apps{OLD_REDIS} | grep TASK_RUNNING")
@@ -54,8 +65,27 @@ class UpgradedCluster(Cluster):
         is_server = host in self.servers
         host.stop("master" if is_server else "agent")
         options = "--gateway" if is_server else f"--agent-flag cluster-network {self._agent_flags}"
-        super().install(host, f"{line} {options}")
-        wait_until_ready(host)
+        self.enable(host, f"{line} {options}")
+
+    def enable(self, host: Host, line: str) -> None:
+        """Runs `meros init` or `join`, now and at each boot, and waits until the host works."""
+        self.set_clock(host)
+        host.run(f"ln -sf {host.folder}/clock /etc/faketimerc; sync /etc")
+        times = host.log(SETUP).count(READY) if (host.folder / f"{SETUP}.log").exists() else 0
+        host.enable(SETUP, f"{FAKETIME} {self.program} {line}")
+        wait_until_ready(host, times + 1)
+
+    def set_clock(self, host: Host, seconds_wrong: int = 0) -> None:
+        (host.folder / "clock.new").write_text(f"{self.days_ahead * 86400 + seconds_wrong:+}\n")
+        (host.folder / "clock.new").replace(host.folder / "clock")
+
+    def environment(self, user: str) -> dict[str, str]:
+        return super().environment(user) | SHIFTED_CLOCK | {"FAKETIME": f"+{self.days_ahead}d"}
+
+    def tls_context(self) -> ssl.SSLContext:
+        context = super().tls_context()
+        context.verify_flags |= AT_ANY_TIME
+        return context
 
     def set_up(self) -> None:
         # The first converted master would send them away.
@@ -63,7 +93,9 @@ class UpgradedCluster(Cluster):
             host.stop("batch")
             host.stop("marathon")
         super().set_up()
-        self.servers[0].run(f"{MEROS} init --network-pool 10.200.0.0/16")
+        self.servers[0].run(f"{self.program} init --network-pool 10.200.0.0/16")
+        self.meros("upgrade", "--finalize")
+        self.meros("host", "replace-dead", "on")
 
     def _wait_for_masters(self) -> None:
         eventually(self.servers[0], f"{MEROS} masters | grep -Ec ' (leader|standby) +up ' | grep -x 3")

@@ -1,0 +1,19 @@
+# shellcheck shell=bash
+as blog
+undo compose -p "$N" down --volumes
+cat >compose.yaml <<END
+services:
+  web: {image: busybox, command: "sh -c 'echo up-$N; echo start >>/data/log; exec sleep 99999'", stop_grace_period: 0s, volumes: ["data:/data"]}
+volumes:
+  data:
+END
+shows busybox meros compose -p "$N" config compose.yaml
+meros compose -p "$N" up compose.yaml
+shows "$N" meros compose ls
+shows 'web.*RUNNING|web.*running' meros compose -p "$N" ps
+soon "up-$N" meros compose -p "$N" logs
+meros compose -p "$N" restart
+soon '^([2-9]|[1-9][0-9])$' meros compose -p "$N" exec web grep -c start /data/log
+meros compose -p "$N" down --volumes
+lacks "$N" meros app list
+lacks "$N" meros volume list

@@ -1,0 +1,233 @@
+"""What happens to hosts in a year, and what their operator then does by docs/runbooks.md."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from datetime import UTC, datetime, timedelta
+
+from cluster import IMAGES, SERVER, SETUP, Json, wait_for
+from hosts import SHIFTED_CLOCK, Host
+from load import WEB
+from year.world import World
+
+# Certificates are renewed in the last 30 of their 90 days, so one stride can't pass all of those.
+STRIDE_DAYS = 25
+
+
+def listed(world: World) -> dict[str, Json]:
+    return {it["address"]: it for it in world.cluster.read("/hosts")["hosts"]}
+
+
+def wait_until_up(world: World, host: Host) -> Json:
+    return wait_for(f"{host} to be up", lambda: (it := listed(world).get(host.address)) and it["state"] == "up" and it)
+
+
+def wait_for_status(world: World, pattern: str) -> str:
+    return wait_for(f"{pattern} in meros status", lambda: re.search(f"(?m)^{pattern}.*", status(world)), 150)[0]
+
+
+def status(world: World) -> str:
+    try:
+        return world.cluster.meros("status")
+    except AssertionError as error:
+        return str(error)
+
+
+def join(world: World, host: Host, kind: str, options: str = "") -> None:
+    token = world.meros(f"join-token {kind}").strip()
+    line = f"join {token} {SERVER if kind == 'server' else f'--foreground {IMAGES}'} {options}"
+    world.note(f"{host}$ meros {line}")
+    world.cluster.enable(host, line)
+
+
+def empty(world: World, host: Host) -> None:
+    host.disable_all()
+    world.act(host, "reimage")
+    log = host.folder / f"{SETUP}.log"
+    if log.exists():
+        with log.with_stem("earlier").open("a") as earlier:
+            earlier.write(log.read_text(errors="replace"))
+        log.unlink()
+
+
+def reboot_with_other_memory(world: World) -> None:
+    host, megabytes = world.victim(world.cluster.agents), world.random.randrange(3000, 9000)
+    before = listed(world)[host.address]["agents"]
+    world.run(host, f"cd /etc/meros; sed -i /RESOURCES/d agent.env; echo MEROS_RESOURCES=mem:{megabytes} >>agent.env; sync -f .")
+    world.act(host, "switch_off")
+    world.act(host, "switch_on")
+    wait_for("the new size", lambda: any(it["resources"]["mem"] == megabytes for it in world.cluster.read("/slaves")["slaves"]))
+    assert wait_until_up(world, host)["agents"] == before
+
+
+def reboot_with_another_address(world: World) -> None:
+    host = world.victim(world.cluster.hosts)
+    before = listed(world)[host.address]
+    world.act(host, "switch_off")
+    world.act(host, "renumber", (host.number + 20) % 40)
+    world.act(host, "switch_on")
+    after = wait_until_up(world, host)
+    assert (after["agents"], after["masters"]) == (before["agents"], before["masters"]), (before, after)
+    wait_for("the end of its former address", lambda: before["address"] not in listed(world))
+
+
+def set_a_clock_wrong(world: World) -> None:
+    host, seconds = world.random.choice(world.cluster.agents), world.random.choice((-600, 600, 7200))
+    world.note(f"set_clock {host} {seconds:+}")
+    world.harmed.add(host)
+    world.cluster.set_clock(host, seconds)
+    wait_for_status(world, f"{host.name} +host +wrong clock")
+    world.note(f"set_clock {host} +0")
+    world.cluster.set_clock(host)
+
+
+def let_months_pass(world: World) -> None:
+    cluster = world.cluster
+    for _ in range(4):
+        world.note(f"set_clock all +{STRIDE_DAYS}d")
+        cluster.days_ahead += STRIDE_DAYS
+        for host in cluster.hosts:
+            cluster.set_clock(host)
+        # Each role looks at its clock within 10 s.
+        world.sleep(15)
+        soon = datetime.now(UTC) + timedelta(days=cluster.days_ahead + STRIDE_DAYS)
+
+        def are_renewed(soon: datetime = soon) -> bool:
+            hosts = listed(world)
+            ends = [hosts[host.address]["certificate_expires"] for host in cluster.agents if host.is_reachable]
+            return all(end and datetime.fromisoformat(end) > soon for end in ends)
+
+        wait_for("renewed certificates", are_renewed)
+
+
+def leave_an_agent_off_for_months(world: World) -> None:
+    host = world.victim(world.cluster.agents)
+    before = listed(world)[host.address]["agents"]
+    world.act(host, "switch_off")
+    let_months_pass(world)
+    world.act(host, "switch_on")
+    wait_for_status(world, f"{host.name} .*`sudo meros join")
+    world.meros_on(host, "join " + world.meros("join-token agent").strip())
+    assert wait_until_up(world, host)["agents"] == before
+
+
+def reimage_a_server(world: World) -> None:
+    host = world.victim(world.cluster.servers)
+    empty(world, host)
+    join(world, host, "server")
+
+
+def replace_a_dead_server(world: World) -> None:
+    host = world.victim(world.cluster.servers)
+    world.act(host, "switch_off")
+    wait_for_status(world, f"{host.address}:5050 +master +silent")
+    world.meros(f"host remove {host.address} --yes")
+    assert host.address not in listed(world)
+    empty(world, host)
+    join(world, host, "server")
+
+
+def shut_out_a_stolen_server(world: World) -> None:
+    cluster = world.cluster
+    host, first, tasks = world.victim(cluster.servers), cluster.servers[0], cluster.tasks(WEB)
+    world.harmed.add(host)
+    world.meros_on(first, f"host remove {host.address} --stolen --yes")
+    empty(world, host)
+    for server in cluster.servers:
+        if server is not host:
+            world.meros_on(server, "init")
+    cluster.trust(first.run("cat /etc/meros/cluster/authority.pem"))
+    join(world, host, "server")
+    assert cluster.tasks(WEB) == tasks
+
+
+def renew_the_authority(world: World) -> None:
+    """The cluster refuses that within 90 days of the last time."""
+    cluster, first = world.cluster, world.cluster.servers[0]
+    let_months_pass(world)
+    before = cluster.authority.read_text()
+    world.meros("master renew-ca")
+    wait_for("the new authority", lambda: first.run("cat /var/lib/meros/master/authority.pem") != before)
+    for server in cluster.servers:
+        world.meros_on(server, "init")
+    cluster.trust(first.run("cat /etc/meros/cluster/authority.pem"))
+
+
+def grow_to_five_servers_and_shrink(world: World) -> None:
+    for host in world.spares:
+        join(world, host, "server", "--no-gateway")
+    assert len(json.loads(world.meros("master list --json"))["masters"]) == 5
+    world.meros_on(world.spares[0], "leave")
+    world.meros(f"host remove {world.spares[1].address} --yes")
+    for host in world.spares:
+        empty(world, host)
+        assert host.address not in listed(world)
+
+
+def add_an_agent_and_lose_it(world: World) -> None:
+    host = world.spares[0]
+    join(world, host, "agent")
+    world.meros(f"app run --name /guest --constraint node.hostname=={host.address} --monitor 0s busybox sleep 99999")
+    world.act(host, "switch_off")
+    world.meros("app remove /guest --no-wait")
+    wait_for_status(world, f"{host.address} +agent")
+    world.meros(f"host remove {host.address} --yes")
+    assert host.address not in listed(world)
+    empty(world, host)
+
+
+def boot_a_copy_of_an_agent(world: World) -> None:
+    host, copy = world.victim(world.cluster.agents), world.spares[0]
+    world.act(host, "switch_off")
+    world.act(copy, "copy_from", host)
+    world.act(host, "switch_on")
+    wait_for("its next boot", lambda: len(host.run("cat /var/lib/meros/agent/boots-v1").split()) > 1)
+    world.check_recovery()
+    if is_original_off := world.random.choice((False, True)):
+        world.act(host, "switch_off")
+    world.act(copy, "switch_on")
+    wait_for("the refusal", lambda: f"copy of {host.address}" in copy.log(SETUP))
+    world.meros_on(copy, "leave --force")
+    empty(world, copy)
+    if is_original_off:
+        world.act(host, "switch_on")
+
+
+def upgrade(world: World) -> None:
+    """The servers have no agent, so each takes a command of its own."""
+    cluster = world.cluster
+    world.note("install another build on all hosts")
+    new = shutil.copy(cluster.program, cluster.folder / "meros.new")
+    with new.open("ab") as file:
+        file.write(b"another build")
+    new.replace(cluster.program)
+    tasks = cluster.tasks(WEB)
+    for host in cluster.servers:
+        world.meros_on(host, "upgrade-host")
+    # The process that restarts an agent gets no variables.
+    for host in cluster.agents:
+        host.run(f"echo {SHIFTED_CLOCK['LD_PRELOAD']} >/etc/ld.so.preload")
+    world.meros(f"upgrade --backup-dir {cluster.folder}")
+    for host in cluster.agents:
+        host.run("rm /etc/ld.so.preload; sync /etc")
+    for host in cluster.hosts:
+        host.run(f"[ /proc/{host.children(SETUP)['agent' if host in cluster.agents else 'master']}/exe -ef {cluster.program} ]")
+    assert cluster.tasks(WEB) == tasks
+
+
+ALL = [
+    reboot_with_other_memory,
+    reboot_with_another_address,
+    set_a_clock_wrong,
+    renew_the_authority,
+    leave_an_agent_off_for_months,
+    reimage_a_server,
+    replace_a_dead_server,
+    shut_out_a_stolen_server,
+    grow_to_five_servers_and_shrink,
+    add_an_agent_and_lose_it,
+    boot_a_copy_of_an_agent,
+    upgrade,
+]
