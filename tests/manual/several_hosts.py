@@ -9,10 +9,11 @@ import time
 from pathlib import Path
 
 import page
-from hosts import Lan, shell
+from hosts import Host, Lan, shell
 from session import COMMAND_SECONDS, Session, read
 
 SETUP = re.compile(r"meros (init|join)( |$)")
+EVENT = re.compile(r"(switch_off|switch_on|reimage|copy_from|stop_roles|start_enabled)((?: node\d)+)")
 READY = "Ctrl-C stops the roles"
 
 
@@ -28,20 +29,32 @@ class Hosts(Session):
     def execute(self, command: page.Command, script: Path, output: Path) -> int | None:
         self.host = self.hosts.get(command.host, self.host)
         text = command.text.removeprefix("sudo ")
-        if text.startswith("switch_off "):
-            self.hosts[text.split()[1]].switch_off()
+        if event := EVENT.fullmatch(text):
+            self.befall(event[1], *(self.hosts[name] for name in event[2].split()))
             return 0
+        if elsewhere := re.match(r"on (node\d) ", text):
+            self.host, text = self.hosts[elsewhere[1]], text[elsewhere.end() :]
         preamble = f"STATE={self.state}; source {shlex.quote(str(Path(__file__).with_name('helpers.sh')))}; cd"
         if SETUP.match(text) and self.host.name not in self.members:
             self.members.add(self.host.name)
             # The hosts have no systemd, and reach no registry.
             options = f"--foreground --agent-flag docker-registry={os.environ['MEROS_DOCKER_REGISTRY']}"
             script.write_text(f"{preamble}\nexec {text} {options} >{output}.all\n")
-            self.host.start("setup", f"bash {script}")
+            self.host.enable("setup", f"bash {script}")
             return self.wait_for_setup(output)
         script.write_text(f"{preamble}\n{text}\n")
         code = int(self.host.run(f"set +e; timeout {COMMAND_SECONDS} bash {script} >{output} 2>&1 </dev/null; echo $?"))
         return None if code == 124 else code
+
+    def befall(self, event: str, host: Host, *others: Host) -> None:
+        if event == "reimage":
+            host.disable_all()
+            self.members.discard(host.name)
+            (host.folder / "setup.log").write_text("")
+        if event == "stop_roles":
+            host.stop("setup")
+        else:
+            getattr(host, event)(*others)
 
     def wait_for_setup(self, output: Path) -> int | None:
         """Leaves in `output` what the command prints without --foreground."""

@@ -126,6 +126,9 @@ class Host:
             ip route add default via {CLIENT}""")
         if not is_cut_off:
             self.reconnect()
+        self.start_enabled()
+
+    def start_enabled(self) -> None:
         for name, command in self._services.items():
             self.start(name, command)
 
