@@ -50,6 +50,7 @@ class Theft(WithDatabase):
             absent = self.join_agent("host-4", 4)
             self.start_database(one, absent)
             one.run(f"echo hunter2 | {MEROS} secret create password -")
+            meros(one, "alert create chat --webhook http://127.0.0.1:9/key --after 1h")
             others = f"--constraint node.hostname!={stolen.address} --constraint node.hostname!={absent.address}"
             meros(one, f"app run --name web --replicas 2 --monitor 0s {others} --secret password busybox sleep 99999")
             web, agent_id = tasks(one, "web"), hosts(one)[absent.address]["agents"]
@@ -68,7 +69,7 @@ class Theft(WithDatabase):
             began = time.monotonic()
             output = meros(one, f"host remove {stolen.address} --stolen --yes")
             print(f"shut out after {time.monotonic() - began:.1f} s ", end="", file=sys.stderr)
-            for line in ("Change the secret default/password", f"{absent.address} is away", "encrypted with key 2"):
+            for line in ("Change the secret default/password", f"{absent.address} is away", "alert receiver chat", "encrypted with key 2"):
                 self.assertIn(line, output)
             self.assertEqual(output.count("is away"), 1, output)
             [new] = set(authorities(one) + authorities(two))
@@ -101,6 +102,9 @@ class Theft(WithDatabase):
             three.switch_off()
             eventually(one, f"{MEROS} hosts | grep '{three.address} .*silent'")
             self.assertIn(f"{three.address} is away", meros(one, "master renew-ca --stolen"))
+            # Now no master has heard from the absent one since its own start.
+            reboot(one, two)
+            wait_until_ready(one, times=2)
             three.switch_on()
             wait_for("the refusal", lambda: "can't register with the master" in three.log(SETUP))
             meros(three, "join " + meros(one, "join-token server").strip())

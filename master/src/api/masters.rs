@@ -142,8 +142,7 @@ async fn tokens(api: &Api, request: &Request, order: TokenOrder) -> Response {
             "A token can last from a second to 365 days",
         );
     }
-    if ttl.is_some() && api.masters.membership().borrow().registry_version < trust::CLUSTER_VERSION
-    {
+    if ttl.is_some() && super::upgrade::version_of_masters(api) < trust::CLUSTER_VERSION {
         return respond::text(
             StatusCode::CONFLICT,
             "This needs release 0.3.0 or later on all masters",

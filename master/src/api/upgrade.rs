@@ -47,6 +47,13 @@ pub(super) async fn finalize(
     })
 }
 
+/// The cluster version that all masters know. One that is silent since this one's start knows at least the cluster's.
+pub(super) fn version_of_masters(api: &Api) -> u32 {
+    let of_cluster = api.masters.read_state(|registry| *registry.version().borrow());
+    let heard = api.masters.membership().borrow().registry_version;
+    heard.max(of_cluster.ok().flatten().unwrap_or_default())
+}
+
 async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
     let unavailable = |why: String| Rejection::new(StatusCode::SERVICE_UNAVAILABLE, why);
     let Answer::View(snapshot) = api.ask(false, |reply| Input::ViewWithoutTasks { reply }).await?
@@ -58,7 +65,7 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
     let version = ClusterVersion(version.unwrap_or_default());
 
     let mut pending = Vec::new();
-    if api.masters.membership().borrow().registry_version < VERSION {
+    if version_of_masters(api) < VERSION {
         let reason = "runs an earlier release, or hasn't answered yet".to_owned();
         pending.push(Pending {
             role: "master".to_owned(),
