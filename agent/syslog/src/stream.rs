@@ -83,7 +83,8 @@ impl Window {
     /// When a byte arrived, if that was recorded.
     pub(crate) fn time_at(&self, index: usize) -> Option<Timestamp> {
         let part = self.parts.iter().rfind(|part| part.index <= index)?;
-        part.times.at(part.offset + (index - part.index) as u64)
+        // A power failure can leave zeros in place of the last times.
+        part.times.at(part.offset + (index - part.index) as u64).filter(|it| it.as_nanos() > 0)
     }
 
     /// The position after its first `length` bytes.
