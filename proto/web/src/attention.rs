@@ -59,7 +59,11 @@ pub fn of_agent(id: &str, hostname: &str, state: &str) -> Option<Problem> {
 
 /// What follows from an agent's state, and the way out. `None` if it is active.
 pub fn agent_trouble(id: &str, state: &str) -> Option<String> {
-    let remove = || format!("if it is lost for good: `meros agent remove {id}`");
+    let ways_out = || {
+        format!(
+            "if it is lost for good: `meros agent remove {id}`; if it runs: `sudo meros join TOKEN` there"
+        )
+    };
     Some(match state {
         "active" | "no resources" => return None,
         "deactivated" | "drained" => format!("it gets no tasks until `meros agent reactivate {id}`"),
@@ -70,9 +74,8 @@ pub fn agent_trouble(id: &str, state: &str) -> Option<String> {
                 .to_owned()
         }
         "silent" => "its heartbeats have stopped".to_owned(),
-        "unreachable" => format!(
-            "its tasks may still run; {}; if it is back after weeks: `sudo meros join TOKEN` there", remove()),
-        _ => format!("the master waits for it; {}", remove()),
+        "unreachable" => format!("its tasks may still run; {}", ways_out()),
+        _ => format!("the master waits for it; {}", ways_out()),
     })
 }
 

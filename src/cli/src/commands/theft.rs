@@ -23,8 +23,11 @@ const RETURN_WAIT_MAX: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// What a theft reveals, and only its owners can change.
-const REVEALED: [(&str, &str); 3] = [
+const REVEALED: [(&str, &str); 6] = [
     ("secrets", "secret"),
+    ("backup-destinations", "password and the keys of the backup destination"),
+    ("cluster-alert-receivers", "URL or the mail server's password of the alert receiver"),
+    ("alert-receivers", "URL, if it has one, of the alert receiver"),
     ("certificates", "key of the certificate"),
     ("identity-providers", "client secret of the identity provider"),
 ];
@@ -72,6 +75,7 @@ pub(super) async fn shut_out(
     };
     trust_authorities(authority.as_bytes()).map_err(Failure::new)?;
     outln!("the cluster has a new authority, and the hosts are getting its certificates");
+    errln!("note: if this command is interrupted, `meros master renew-ca --stolen` does the rest");
     for name in context::replace_authority(&addresses, removed, &authority)? {
         outln!("context {} trusts only the new authority", escape(&name));
     }
@@ -134,6 +138,9 @@ async fn print_next_steps(master: &Api, hosts: &[Host]) -> Result<(), Failure> {
     }
     outln!(
         "- Run `sudo meros init` on each server, and give its new /etc/meros/cluster/authority.pem to all clients."
+    );
+    outln!(
+        "- Replace the API tokens of clients that can still reach the stolen server: they trust it until then."
     );
     outln!("- Look for the thief's changes in `meros token list` and the audit log.");
     outln!("- Make a backup. Restoring an earlier one brings back the stolen authority.");

@@ -40,6 +40,10 @@ struct Rollout<'a> {
 
 /// Returns whether the leading master can show the upgrade's status afterwards.
 pub(super) async fn run(master: &Api, flags: &Flags) -> Result<bool, Failure> {
+    if !flags.backup_dir.is_dir() {
+        let what = format!("{} isn't a folder", flags.backup_dir.display());
+        return Err(Failure::new(what).hint("--backup-dir names another one"));
+    }
     let package = flags.package.as_deref().map(PackageFile::read).transpose()?;
     let package = package.as_ref();
     let Hosts { mut hosts, manual, absent } = read_hosts(master, flags).await?;
