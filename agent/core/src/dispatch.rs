@@ -188,7 +188,10 @@ impl Agent {
                 self.acknowledge_operation(&operation, &uuid, out);
             }
             FromMaster::Ping { sequence } => self.pong(sequence, out),
-            FromMaster::UpdateFramework(framework) => self.update_framework(framework, out),
+            FromMaster::UpdateFramework(framework) => {
+                self.resend_updates(now, &framework.id, out);
+                self.update_framework(framework, out);
+            }
             FromMaster::ShutdownFramework(id) => self.shut_down_framework(now, id, out),
         }
     }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_proto::ids::FrameworkId;
 use meros_proto::task_state::is_terminal;
 use meros_proto::time::{Mono, Now, Timestamp};
 use meros_proto::v1::TaskState;
@@ -170,6 +171,15 @@ impl Agent {
         if in_flight.retry_at == due {
             self.counters.retried_updates += 1;
             self.send_head(now, key, (in_flight.wait * 2).min(RETRY_MAX), out);
+        }
+    }
+
+    /// The framework may have subscribed again, after the master has dropped its updates.
+    pub(crate) fn resend_updates(&mut self, now: Now, framework: &FrameworkId, out: &mut Out) {
+        let waiting = self.tasks.iter().filter(|(_, task)| task.updates.in_flight.is_some());
+        let own = waiting.map(|(key, _)| key).filter(|key| key.framework == *framework);
+        for key in Vec::from_iter(own.cloned()) {
+            self.send_head(now, &key, RETRY_MIN, out);
         }
     }
 

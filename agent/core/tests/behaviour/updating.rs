@@ -71,3 +71,12 @@ fn updates_wait_while_the_master_is_away_and_are_sent_again_when_it_is_back() {
     bench.pass(SECOND);
     assert_eq!(bench.states(), [TaskStarting], "the wait began anew");
 }
+
+#[test]
+fn news_of_its_framework_repeats_an_update_at_once() {
+    let mut bench = Bench::registered();
+    bench.run(task("t"));
+    let sent = bench.sent();
+    bench.hear(FromMaster::UpdateFramework(crate::bench::framework(&[])));
+    assert_eq!((sent.len(), bench.sent()), (1, sent));
+}

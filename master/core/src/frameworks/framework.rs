@@ -29,6 +29,8 @@ pub(crate) struct Framework {
     pub(crate) connection: Connection,
     /// The newest SUBSCRIBE attempt.
     pub(crate) subscribed_by: Option<Attempt>,
+    /// An agent has sent an update while it wasn't connected.
+    pub(crate) has_missed_updates: bool,
     pub(crate) registered: Timestamp,
     pub(crate) reregistered: Option<Timestamp>,
     pub(crate) unregistered: Option<Timestamp>,
@@ -84,6 +86,7 @@ impl Framework {
             spec: Arc::new(spec),
             connection: Connection::Recovered,
             subscribed_by: None,
+            has_missed_updates: false,
             registered: now,
             reregistered: None,
             unregistered: None,

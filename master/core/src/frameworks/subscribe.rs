@@ -137,7 +137,8 @@ impl Master {
         let changed = framework.spec.raw != spec.raw;
         framework.spec = Arc::new(spec);
         framework.unregistered = None;
-        if changed {
+        // Agents then send their open updates again, whose next repetition may be ten minutes away.
+        if std::mem::take(&mut framework.has_missed_updates) || changed {
             self.send_framework_info(index, out);
         }
         self.describe_framework(now, index);

@@ -51,7 +51,11 @@ impl Master {
             None => drop_update(from, &report.task, "the framework is not connected", out),
         }
         // The task may have been launched again elsewhere after this agent became unreachable.
-        match framework.tasks.get(&report.task).is_some_and(|live| live.agent == on) {
+        let is_there = framework.tasks.get(&report.task).is_some_and(|live| live.agent == on);
+        if let Some(framework) = self.frameworks.all.get_mut(index) {
+            framework.has_missed_updates |= framework.stream().is_none();
+        }
+        match is_there {
             true => {
                 self.counters.valid_status_updates += 1;
                 self.apply(now, index, &report, latest, out);

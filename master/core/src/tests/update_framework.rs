@@ -225,3 +225,19 @@ fn an_agent_whose_domain_does_not_match_the_masters_is_refused() {
     assert_eq!(config().domain, None);
     assert!(Cluster::new().wait(Duration::from_secs(1)).offers().is_empty());
 }
+
+#[test]
+fn agents_hear_of_a_returning_framework_if_it_has_missed_an_update() {
+    for has_missed in [false, true] {
+        let mut cluster = Cluster::new();
+        let (scheduler, agent) = cluster.running(crate::testing::aware());
+        cluster.input(Input::StreamClosed { stream: scheduler.stream });
+        if has_missed {
+            cluster.update(&agent, &scheduler.id, "t", v1::TaskState::TaskFailed);
+        }
+        let (_, seen) = cluster.resubscribe(&scheduler.id, crate::testing::aware());
+        let is_told =
+            matches!(seen.to_agent(agent.link)[..], [AgentMessage::UpdateFramework { .. }]);
+        assert_eq!(is_told, has_missed);
+    }
+}
