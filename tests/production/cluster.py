@@ -86,7 +86,7 @@ class Cluster:
         self._tokens = {"admin": first.run("cat /etc/meros/cluster/admin.token").strip()}
         for team, ports in TEAMS.items():
             self.meros("namespace", "create", team, "--quota", "cpus:2;mem:2g", "--ports", ports)
-            self._tokens[team] = self.meros("token", "create", "ci", "--namespace", team, "--policy", "deployer", "--expires", "never").strip()
+            self._tokens[team] = self.meros(*f"token create ci --namespace {team} --policy deployer --expires never".split()).strip()
         self.wait_until_whole()
 
     def trust(self, authority: str) -> None:

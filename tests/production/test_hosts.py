@@ -219,7 +219,8 @@ class Firewalls(Hosts):
                 (two, 5051, self.three.address, True),
             ):
                 host.run(f"ip route replace 192.0.2.9 via {self.three.address}")
-                status = self.three.run(f"curl -sk -m 2 -o /dev/null -w '%{{http_code}}' --interface {source} https://{host.address}:{port}/ || :")
+                curl = "curl -sk -m 2 -o /dev/null -w '%{http_code}'"
+                status = self.three.run(f"{curl} --interface {source} https://{host.address}:{port}/ || :")
                 self.assertEqual(status != "000", is_open, (host, port, source))
             for host in (one, two):
                 place = f"--constraint node.hostname=={host.address}"

@@ -33,8 +33,9 @@ class Monitoring(WithDatabase):
             one, two, three = self.three_servers()
             shop, blog = member_of(one, "shop"), member_of(one, "blog")
             self.let_lead(three)
+            on_one = f"--constraint node.hostname=={one.address}"
             for token, team in ((shop, "shop"), (blog, "blog")):
-                one.run(f"MEROS_TOKEN={token} {MEROS} app run --name {team}/web --constraint node.hostname=={one.address} --monitor 0s busybox sleep 99999")
+                one.run(f"MEROS_TOKEN={token} {MEROS} app run --name {team}/web {on_one} --monitor 0s busybox sleep 99999")
             one.run(f"echo hunter2 | MEROS_TOKEN={shop} {MEROS} secret create password -")
             one.run(f"MEROS_TOKEN={shop} {MEROS} job run --name shop.check --image busybox -- sh -c 'exit 7' || [ $? = 7 ]")
             one.run(f"! MEROS_TOKEN={blog} {MEROS} app remove shop/web")
@@ -60,8 +61,9 @@ class Monitoring(WithDatabase):
                 wait_for("the app's use", lambda target=target: 'meros_app_memory_used_bytes{namespace="shop"' in scrape(one, target, shop))
             self.assertIn('meros_app_instances_up{namespace="shop",framework="marathon",app="/shop/web"} 1', scrape(one, two, shop))
             self.assertNotRegex(scrape(one, two, shop), 'blog|meros_host|meros_master|app="/shop"')
+            meros(one, f"host remove {three.address} --yes")
             meros(one, "app remove blog/web")
-            eventually(one, f"{MEROS} namespace remove blog --yes")
+            meros(one, "namespace remove blog --yes")
             meros(one, "namespace create blog --adopt")
             successor = meros(one, "token create ci --namespace blog --policy deployer").strip()
             self.assertNotIn("web", json.dumps(history(one, successor)))
@@ -86,5 +88,6 @@ class Monitoring(WithDatabase):
 
             down = wait_for("the alert", lambda: query('ALERTS{alertname="MerosAppDown"}'))
             self.assertEqual([it["app"] for it in down], ["/big"])
-            for metric in ('meros_app_memory_used_bytes{app="/web"}', "meros_host_memory_used_bytes", "meros_master_elected", 'meros_needs_attention{name="/big"}'):
+            for metric in ('meros_app_memory_used_bytes{app="/web"}', "meros_host_memory_used_bytes", "meros_master_elected"):
                 wait_for(metric, lambda metric=metric: query(f"{metric} > 0"))
+            self.assertEqual([it["state"] for it in query('meros_needs_attention{name="/big"}')], ["waiting"])

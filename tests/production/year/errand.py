@@ -25,7 +25,8 @@ class Errand:
         cluster = world.cluster
         self._folder = Path(tempfile.mkdtemp(prefix="errand-", dir=cluster.folder))
         agent, other = world.random.sample(cluster.agents, 2)
-        drawn = {"N": f"e{world.random.getrandbits(24):06x}", "AGENT": agent.name, "OTHER": other.name, "COUNT": str(world.random.randint(2, 3))}
+        name, count = f"e{world.random.getrandbits(24):06x}", world.random.randint(2, 3)
+        drawn = {"N": name, "AGENT": agent.name, "OTHER": other.name, "COUNT": str(count)}
         world.note(f"# {script.name}: " + " ".join(f"{name}={value}" for name, value in drawn.items()))
         admin = cluster.environment("admin")
         # Only `meros` gets the shifted clock.

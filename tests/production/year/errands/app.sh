@@ -7,10 +7,10 @@ shows "$app +1/1 +running" meros app list
 meros app scale "$app=$COUNT"
 shows "$COUNT wanted, $COUNT running" meros app show "$app"
 meros app update "$app" -e STEP=second
-shows ^second$ meros exec "$app" -- printenv STEP
+shows ^STEP=second$ meros exec "$app" -- env
 shows STEP meros app history "$app"
 meros app rollback "$app"
-shows ^first$ meros exec "$app" -- printenv STEP
+shows ^STEP=first$ meros exec "$app" -- env
 task=$(meros task list "$app" -q | sed -n 1p)
 shows "$app" meros task show "$task"
 meros task kill "$task"
