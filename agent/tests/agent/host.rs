@@ -36,6 +36,7 @@ fn without_services() -> meros_agent_services::Flags {
 
 pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config {
     Config {
+        upgrades_host: false,
         syslog: None,
         masters: vec![master.to_string()],
         join: None,
