@@ -174,9 +174,13 @@ impl Agent {
         }
     }
 
-    /// The framework may have subscribed again, after the master has dropped its updates.
+    /// The framework may have subscribed again, after the master has dropped its updates. One that was sent only once
+    /// may still be on its way, and is repeated soon anyway.
     pub(crate) fn resend_updates(&mut self, now: Now, framework: &FrameworkId, out: &mut Out) {
-        let waiting = self.tasks.iter().filter(|(_, task)| task.updates.in_flight.is_some());
+        let waiting = self
+            .tasks
+            .iter()
+            .filter(|(_, task)| task.updates.in_flight.is_some_and(|it| it.wait > RETRY_MIN));
         let own = waiting.map(|(key, _)| key).filter(|key| key.framework == *framework);
         for key in Vec::from_iter(own.cloned()) {
             self.send_head(now, &key, RETRY_MIN, out);

@@ -73,10 +73,15 @@ fn updates_wait_while_the_master_is_away_and_are_sent_again_when_it_is_back() {
 }
 
 #[test]
-fn news_of_its_framework_repeats_an_update_at_once() {
+fn news_of_its_framework_repeats_an_overdue_update_at_once() {
     let mut bench = Bench::registered();
     bench.run(task("t"));
     let sent = bench.sent();
-    bench.hear(FromMaster::UpdateFramework(crate::bench::framework(&[])));
+    let news = || FromMaster::UpdateFramework(crate::bench::framework(&[]));
+    bench.hear(news());
+    assert!(bench.sent().is_empty(), "the first one may still be on its way");
+    bench.pass_in_touch(10 * SECOND);
+    assert_eq!(bench.sent(), sent);
+    bench.hear(news());
     assert_eq!((sent.len(), bench.sent()), (1, sent));
 }
