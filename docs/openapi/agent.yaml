@@ -181,6 +181,14 @@ components:
     volumeSession: {name: id, in: query, required: true, schema: {type: string}, description: '`volumes`, a dot, and a new name for the session'}
     volume: {name: name, in: query, required: true, schema: {type: string}, description: "The volume's name"}
     grant: {name: grant, in: query, required: true, schema: {type: string}, description: "From the master's `GET /objects/volumes/NAME?grant=AGENT`"}
+  responses:
+    Session:
+      description: ProcessIO messages in RecordIO, as for LAUNCH_NESTED_CONTAINER_SESSION. STDOUT has the data, and STDERR says why the
+        session has failed. ATTACH_CONTAINER_INPUT with the session's id sends input. The session ends with this response.
+      content: {application/recordio: {}, application/json: {}, application/x-protobuf: {}}
+    Error:
+      description: The request was refused or failed
+      content: {text/plain: {}}
   schemas:
     Installation:
       type: object
@@ -210,15 +218,6 @@ components:
       properties:
         release: {type: string}
         cluster_version: {type: integer, description: The latest version of a cluster that it can run}
-  responses:
-    Session:
-      description: ProcessIO messages in RecordIO, as for LAUNCH_NESTED_CONTAINER_SESSION. STDOUT has the data, and STDERR says why the
-        session has failed. ATTACH_CONTAINER_INPUT with the session's id sends input. The session ends with this response.
-      content: {application/recordio: {}, application/json: {}, application/x-protobuf: {}}
-    Error:
-      description: The request was refused or failed
-      content: {text/plain: {}}
-  schemas:
     PullEvent:
       type: object
       properties:

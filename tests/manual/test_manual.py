@@ -153,7 +153,7 @@ class Manual(unittest.TestCase):
         self.assertIn("9", meros("logs", "square-3").split())
 
     def test_alerts_and_dashboard_use_existing_metrics(self) -> None:
-        meros("app", "run", "--name", "measured", "--monitor", "0s", "--", "sleep", "600")
+        meros("app", "run", "--name", "measured", "--monitor", "0s", "--cmd", "sleep 600")
         self.addCleanup(meros, "app", "remove", "measured")
         Client("batch", job="measured")("putJob", json.loads((ROOT / "examples/job.json").read_text()) | {"id": "measured"})
         self.addCleanup(meros, "job", "remove", "measured")

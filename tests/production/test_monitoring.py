@@ -64,7 +64,7 @@ class Monitoring(WithDatabase):
             meros(one, f"host remove {three.address} --yes")
             meros(one, "app remove blog/web")
             meros(one, "namespace remove blog --yes")
-            meros(one, "namespace create blog --adopt")
+            meros(one, "namespace create blog --adopt --yes")
             successor = meros(one, "token create ci --namespace blog --policy deployer").strip()
             self.assertNotIn("web", json.dumps(history(one, successor)))
 

@@ -167,6 +167,8 @@ async fn a_full_namespace_takes_nothing_from_another_and_can_recover() {
         ("backups", json!({"destination": "a", "volumes": ["a"], "cron": "@yearly"})),
     ];
     let namespaced = meros_objects::kinds::ALL.iter().filter(|it| it.is_namespaced);
+    // A namespace may have only five receivers of alerts, which can't fill its share.
+    let namespaced = namespaced.filter(|it| it.plural != "alert-receivers");
     assert_eq!(namespaced.count(), kinds.len(), "a kind is missing here");
     let put = |kind: &str, nth: usize| format!("PUT /objects/{kind}/o{nth}?namespace=shop");
     for (kind, spec) in &kinds {

@@ -101,7 +101,7 @@ async fn a_problem_that_lasts_and_its_end_reach_each_receiver_once() {
         mail.mails().iter().filter(|it| it.contains("FIRING app /web (waiting):")).count(),
         2
     );
-    dev.stop().await;
+    dev.stop_allowing(&["gone@a.test gets nothing"]).await;
 }
 
 #[tokio::test]
