@@ -62,7 +62,7 @@ fn records_of_newer_releases_are_refused() {
         let unknown = RecordKind { number, version: 1 };
         assert!(matches!(Op::decode(unknown, &[]), Err(BadRecord::Unknown(_))), "{number}");
     }
-    let newer = RecordKind { version: State::SNAPSHOT.version + 5, ..State::SNAPSHOT };
+    let newer = RecordKind { version: State::SNAPSHOT.version + 6, ..State::SNAPSHOT };
     let bytes = State::default().encode();
     assert!(matches!(State::decode(newer, &bytes), Err(BadRecord::Unknown(_))));
 }
