@@ -55,6 +55,12 @@ async fn masters_use_new_features_once_all_are_upgraded() {
     let line = ["--join", &for_agents, "--work-dir", &work_dir, "--hostname", "127.0.0.1"];
     let line = [&line[..], &["--recovery-timeout", RECOVERY_TIMEOUT]].concat();
     let agent = Role::start(&home, "agent", &line).await;
+    // If the leader stopped before the agent has its id, it would get a second one, and the first would be unreachable.
+    until("the agent's id", async || {
+        let state = agent.api.get("/state").await;
+        if state["id"].as_str().is_some_and(|id| !id.is_empty()) { Ok(()) } else { Err(state) }
+    })
+    .await;
     for number in 0..2 {
         restart(&home, &mut masters, number, &[]).await;
         let_each_lead(&masters).await;
