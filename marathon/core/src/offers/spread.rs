@@ -14,14 +14,18 @@ use meros_proto::time::{Mono, Now};
 use meros_service_core::KnownAgent;
 
 use super::candidate::{Candidate, Round};
+use super::rooms::Rooms;
 use super::survey::{Finding, Rank, SECOND_OFFER_WAIT, Step, Survey};
 use crate::apps::RunSpec;
-use crate::instances::{Instance, InstanceId};
+use crate::instances::{Instance, InstanceId, Registry};
 use crate::launch_queue::ALL_OFFERS_WAIT;
 use crate::path_id::PathId;
 use crate::state::Marathon;
 use crate::timers::Timer;
 use crate::version::Version;
+
+/// How long the first offer of an agent without any instance may take. It hardly lacks room, but a busy master is late.
+const IDLE_AGENT_WAIT: Duration = Duration::from_secs(5);
 
 /// An app, and the revision of its waiting instances.
 pub(super) type SurveyKey = (PathId, Version);
@@ -30,6 +34,11 @@ pub(super) type SurveyKey = (PathId, Version);
 /// offer without any is what a task has just freed.
 pub(super) fn is_partial(offer: &Offer, agent: Option<&KnownAgent>) -> bool {
     offer.resources.ports().is_empty() && agent.is_some_and(|it| !it.total.ports().is_empty())
+}
+
+/// Whether it has no instance, and nothing is known of its room.
+fn is_idle(instances: &Registry, rooms: &Rooms, role: &str, agent: &AgentId) -> bool {
+    instances.load(agent) == 0 && rooms.get(role, agent, Mono::default()).is_none()
 }
 
 impl Marathon {
@@ -157,6 +166,9 @@ impl Marathon {
                 continue;
             };
             until = returning.map_or(until, |recovery| until.max(recovery.until));
+            if is_idle(&self.instances, &self.placer.rooms, &candidate.spec.role, id) {
+                until = until.max(now.mono + IDLE_AGENT_WAIT);
+            }
             agents.push((id, rank, finding));
         }
         let mut survey = Survey::new(until);
@@ -178,6 +190,9 @@ impl Marathon {
                 (now < room.at + ALL_OFFERS_WAIT).then_some(Finding::Awaited)
             }
             Some(room) => (now < room.at + SECOND_OFFER_WAIT).then_some(Finding::TooSmall),
+            None if is_idle(&self.instances, rooms, role, agent) => {
+                (now < asked + IDLE_AGENT_WAIT).then_some(Finding::Awaited)
+            }
             None => (now < asked + ALL_OFFERS_WAIT).then_some(Finding::Awaited),
         }
     }

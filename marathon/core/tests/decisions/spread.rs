@@ -92,11 +92,20 @@ fn a_full_agent_delays_one_app_briefly_and_the_next_not_at_all() {
     world.master.leave(2, "");
     world.put(app("/a", 6)).unwrap();
     assert_eq!(time_to_launch(&mut world, 4), Duration::ZERO);
-    assert!(time_to_launch(&mut world, 2) < 2 * SECOND);
+    assert!(time_to_launch(&mut world, 2) < 6 * SECOND);
     world.run_until_deployed();
     assert_eq!(world.counts("/a"), [3, 3, 0]);
     world.put(app("/b", 6)).unwrap();
     assert_eq!(time_to_launch(&mut world, 6), Duration::ZERO);
+}
+
+#[test]
+fn the_first_app_is_spread_although_the_offers_of_empty_agents_are_late() {
+    let mut world = World::with_feed(1, 4);
+    (1..4).for_each(|nth| world.lend(nth, 4_000));
+    world.put(app("/a", 3)).unwrap();
+    world.run_until_deployed();
+    assert_even(&mut world, 3);
 }
 
 #[test]
