@@ -231,7 +231,7 @@ paths:
           description: OK
           content:
             application/json:
-              schema: {type: object, properties: {authority: {type: string}, is_complete: {type: boolean}}}
+              schema: {type: object, properties: {authority: {type: string}, is_complete: {type: boolean}, is_key_replaced: {type: boolean}}}
         default: {$ref: '#/components/responses/Error'}
     post:
       operationId: shutOut
@@ -241,7 +241,7 @@ paths:
           description: OK
           content:
             application/json:
-              schema: {type: object, properties: {authority: {type: string}, is_complete: {type: boolean}}}
+              schema: {type: object, properties: {authority: {type: string}, is_complete: {type: boolean}, is_key_replaced: {type: boolean}}}
         default: {$ref: '#/components/responses/Error'}
   /masters/backup:
     post:

@@ -37,6 +37,11 @@ def authorities(host):
     return host.run("md5sum /var/lib/meros/*/authority.pem | cut -c 1-32").split()
 
 
+def keys(host):
+    """The generations of the keys of secrets on its master's disk."""
+    return host.run("tail -n +2 /var/lib/meros/master/keys/secrets | cut -d- -f1").split()
+
+
 class Theft(WithDatabase):
     def join_agent(self, name, number):
         host = self.lan.add(name, number)
@@ -69,9 +74,10 @@ class Theft(WithDatabase):
             began = time.monotonic()
             output = meros(one, f"host remove {stolen.address} --stolen --yes")
             print(f"shut out after {time.monotonic() - began:.1f} s ", end="", file=sys.stderr)
-            for line in ("Change the secret default/password", f"{absent.address} is away", "alert receiver chat", "encrypted with key 2"):
+            for line in ("Change the secret default/password", f"{absent.address} is away", "alert receiver chat", "encrypted with a new key"):
                 self.assertIn(line, output)
             self.assertEqual(output.count("is away"), 1, output)
+            self.assertEqual(keys(one), ["1", "2"])
             [new] = set(authorities(one) + authorities(two))
             self.assertEqual(len(authorities(two)), SERVER_ROLES)
             self.assertNotIn(new, authorities(stolen))
@@ -92,6 +98,20 @@ class Theft(WithDatabase):
             wait_until_up(one, one, two, absent)
             self.assertEqual(hosts(one)[absent.address]["agents"], agent_id)
             self.assert_database_returns(one)
+
+    @long_test
+    def test_the_masters_replace_the_key_of_secrets_after_an_interruption_and_a_reboot(self):
+        with self.logs_on_failure():
+            one = self.one
+            self.init(one)
+            one.run(f"echo hunter2 | {MEROS} secret create password -")
+            one.start("shut-out", f"env HOME=/root {MEROS} master renew-ca --stolen")
+            wait_for("the new authority", lambda: "trusts only the new authority" in one.log("shut-out"))
+            one.run("sync -f /root")
+            reboot(one)
+            wait_for("a new key", lambda: keys(one) == ["1", "2"])
+            eventually(one, f"{MEROS} app run --name web --monitor 0s --secret password busybox sleep 99999")
+            self.assertEqual(meros(one, "exec web -- cat /run/secrets/password").strip(), "hunter2")
 
     @long_test
     def test_a_server_that_was_off_joins_again_and_all_outlast_a_reboot_and_a_renewal(self):

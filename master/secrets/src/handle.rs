@@ -145,7 +145,7 @@ impl Secrets {
             let first = Object {
                 key: Keyring::key(),
                 spec: json!(Keyring { generation: 1 }),
-                status: json!(KeysInUse { current, previous: Vec::new() }),
+                status: json!(KeysInUse { current, ..KeysInUse::default() }),
                 ..Object::default()
             };
             let create = self.objects.change(|transaction| {

@@ -1,10 +1,12 @@
 //! Keeps this master's keys in step with the keyring. After a rotation the leader encrypts all values again.
+//! After a theft it begins one by itself.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_master_term::log::raft::RaftStatus;
+use meros_master_term::log::raft::{RaftStatus, Registry};
 use meros_master_term::objects::{ObjectError, VALUES, put_row};
+use meros_master_term::trust::theft::time_of_theft;
 use meros_objects::Object;
 use meros_objects::kinds::keyring::{Keyring, KeysInUse};
 use meros_proto::state::{Change, change};
@@ -29,10 +31,12 @@ impl Secrets {
     async fn follow_keyring(&self) {
         let (mut status, mut backoff) =
             (self.peers.registry.status(), Backoff::new(PAUSE_MIN, PAUSE_MAX));
+        let Ok(mut trust) = self.peers.registry.read_state(Registry::trust) else { return };
         loop {
             let changed = self.changes.next(&Keyring::key());
+            let theft = trust.borrow_and_update().as_deref().and_then(time_of_theft);
             let leads = matches!(*status.borrow_and_update(), RaftStatus::Leading { .. });
-            let failure = self.settle(leads).await.err();
+            let failure = self.settle(leads, theft).await.err();
             let pause = backoff.pause_if(failure.is_some()).unwrap_or_default();
             // The first attempts of a new master may come before it knows the others.
             if let Some(error) = failure.as_ref().filter(|_| pause > PAUSE_MAX / 4) {
@@ -41,15 +45,19 @@ impl Secrets {
             tokio::select! {
                 () = changed.cancelled() => {}
                 Ok(()) = status.changed() => {}
+                Ok(()) = trust.changed() => {}
                 () = tokio::time::sleep(pause), if failure.is_some() => {}
             }
         }
     }
 
-    async fn settle(&self, leads: bool) -> Result<(), ObjectError> {
+    async fn settle(&self, leads: bool, theft: Option<String>) -> Result<(), ObjectError> {
         let Some((generation, keys)) = self.objects.read(|it| it.table.keyring()) else {
             return Ok(());
         };
+        if leads && theft.is_some() && theft != keys.after_theft {
+            return self.replace_stolen_key(generation + 1, theft).await;
+        }
         self.get_key(&keys.current).await?;
         if keys.previous.is_empty() {
             // One more is kept, for a backup that has just copied the store.
@@ -62,7 +70,7 @@ impl Secrets {
             return Ok(());
         }
         self.encrypt_again(&keys.current).await?;
-        let done = json!(KeysInUse { current: keys.current.clone(), previous: Vec::new() });
+        let done = json!(KeysInUse { previous: Vec::new(), ..keys.clone() });
         let finish = self.objects.change(|transaction| {
             let old = transaction.table.get(&Keyring::key());
             if let Some(old) = old.filter(|it| it.status["current"] == keys.current) {
@@ -73,6 +81,27 @@ impl Secrets {
         finish.await?;
         info!(generation, "all secrets are encrypted with the new key");
         Ok(())
+    }
+
+    async fn replace_stolen_key(
+        &self,
+        generation: u64,
+        theft: Option<String>,
+    ) -> Result<(), ObjectError> {
+        let id = self.key_for(generation).await?.ok_or_else(changed)?;
+        let rotate = self.objects.change(|transaction| {
+            let keyring = transaction.table.keyring().filter(|it| it.0 + 1 == generation);
+            let ((_, keys), old) =
+                keyring.zip(transaction.table.get(&Keyring::key())).ok_or_else(changed)?;
+            let keys = KeysInUse { after_theft: theft.clone(), ..keys.rotated_to(id.clone()) };
+            transaction.put(Object {
+                spec: json!(Keyring { generation }),
+                status: json!(keys),
+                ..Object::clone(old)
+            });
+            Ok(())
+        });
+        rotate.await.map(drop)
     }
 
     /// Values that are stored from now on have the current key, because their transactions have seen the keyring.

@@ -226,10 +226,12 @@ async fn shut_out(api: &Api, request: &Request) -> Result<Response, Rejection> {
     let known = current_trust(api).map_err(conflict)?;
     let (authority, is_complete) =
         (trust::theft::current_authority(&known), known.theft() == Some(Theft::Left));
-    Ok(json(
-        request,
-        serde_json::to_vec(&ShutOut { authority, is_complete }).expect("texts are JSON"),
-    ))
+    let (theft, keyring) =
+        (trust::theft::time_of_theft(&known), api.objects.read(|it| it.table.keyring()));
+    let is_key_replaced = is_complete
+        && keyring.is_none_or(|(_, keys)| keys.after_theft == theft && keys.previous.is_empty());
+    let shut_out = ShutOut { authority, is_complete, is_key_replaced };
+    Ok(json(request, serde_json::to_vec(&shut_out).expect("texts are JSON")))
 }
 
 fn current_trust(api: &Api) -> Result<Arc<Trust>, String> {

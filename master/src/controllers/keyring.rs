@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meros_master_secrets::Secrets;
-use meros_objects::kinds::keyring::{Keyring, KeysInUse};
+use meros_objects::kinds::keyring::Keyring;
 use meros_objects::{Kind, Object, Spec};
 use serde_json::json;
 
@@ -29,9 +29,7 @@ impl Controller for Keyrings {
                     key.clone().filter(|_| wanted == generation + 1).ok_or_else(|| {
                         ObjectError::Conflict(format!("the next generation is {}", generation + 1))
                     })?;
-                let mut previous = old.previous;
-                previous.extend((generation > 0).then_some(old.current));
-                new.status = json!(KeysInUse { current, previous });
+                new.status = json!(old.rotated_to(current));
                 Ok(())
             });
             Ok(Some(rotate))

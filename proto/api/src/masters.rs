@@ -83,6 +83,8 @@ pub struct ShutOut {
     pub authority: String,
     /// The previous authority was stolen, and its certificates no longer work.
     pub is_complete: bool,
+    /// Since then all secrets were encrypted with a new key.
+    pub is_key_replaced: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -55,6 +55,12 @@ pub fn token_for_agents(trust: &Trust) -> Option<JoinToken> {
     (trust.theft() == Some(Theft::Leaving)).then_some(for_agents)
 }
 
+/// Identifies the latest theft, from the time on when the thief can no longer ask a master for a new key of secrets.
+pub fn time_of_theft(trust: &Trust) -> Option<String> {
+    let former = trust.former.as_ref().filter(|it| it.theft == Some(Theft::Left))?;
+    Some(former.until.to_string())
+}
+
 /// Completes each replacement, also one that an earlier leader has begun.
 pub async fn leave_stolen_authorities(term: Arc<Term>) {
     let Ok(mut trust) = term.masters.read_state(Registry::trust) else { return };

@@ -196,7 +196,7 @@ fn read_value(file: Option<&Path>) -> Result<Vec<u8>, Failure> {
     }
 }
 
-pub async fn rotate_key(master: &str) -> Result<(), Failure> {
+async fn rotate_key(master: &str) -> Result<(), Failure> {
     let keyrings = Objects::new(master, Keyring::KIND, None);
     let old = keyrings.all().await?.pop().unwrap_or_default();
     let generation = old.spec::<Keyring>().unwrap_or_default().generation + 1;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use meros_api::hosts::{Host, Hosts};
 use meros_api::masters::{Masters, ShutOut, TokenOrder};
-use meros_cli_objects::{context, secret, token};
+use meros_cli_objects::{context, token};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::credential::Credential;
 use meros_cli_shared::failure::Failure;
@@ -52,6 +52,7 @@ pub(super) async fn prepare(master: &Api, stolen_tokens: &[String]) -> Result<()
         ))
         .hint("run `sudo meros init` on another server, and then this command there"));
     }
+    errln!("note: if this command is interrupted, `meros master renew-ca --stolen` does the rest");
     let order = json!(TokenOrder { change: true, ..TokenOrder::default() });
     master.call(Method::POST, "/masters/tokens", Some(&order)).await.map(drop)
 }
@@ -75,15 +76,14 @@ pub(super) async fn shut_out(
     };
     trust_authorities(authority.as_bytes()).map_err(Failure::new)?;
     outln!("the cluster has a new authority, and the hosts are getting its certificates");
-    errln!("note: if this command is interrupted, `meros master renew-ca --stolen` does the rest");
     for name in context::replace_authority(&addresses, removed, &authority)? {
         outln!("context {} trusts only the new authority", escape(&name));
     }
-    wait_for_completion(master).await?;
+    wait_until(master, |it| it.is_complete, "left the stolen authority").await?;
     outln!("certificates and join tokens from before no longer work");
     let hosts = wait_for_hosts(master, known).await?;
-    // The earlier authority would have let the thief ask for the new key.
-    secret::rotate_key(&master.address()).await?;
+    wait_until(master, |it| it.is_key_replaced, "replaced the key of secrets").await?;
+    outln!("all secrets and configs are encrypted with a new key");
     print_next_steps(master, &hosts).await?;
     let is_new = |host: &&Host| {
         let is_known =
@@ -99,13 +99,13 @@ pub(super) async fn shut_out(
     }
 }
 
-async fn wait_for_completion(master: &Api) -> Result<(), Failure> {
+async fn wait_until(master: &Api, is_done: fn(ShutOut) -> bool, done: &str) -> Result<(), Failure> {
     let deadline = Instant::now() + COMPLETION_WAIT_MAX;
     // Requests can fail while the masters connect again.
-    while !master.get::<ShutOut>(PATH).await.is_ok_and(|it| it.is_complete) {
+    while !master.get::<ShutOut>(PATH).await.is_ok_and(is_done) {
         if Instant::now() > deadline {
-            return Err(Failure::new("the masters haven't left the stolen authority")
-                .hint("`meros master list` shows whether one leads"));
+            return Err(Failure::new(format!("the masters haven't {done}"))
+                .hint("they keep trying: `meros master list` shows whether one leads, and its log says why"));
         }
         sleep(PAUSE).await;
     }

@@ -23,6 +23,19 @@ pub struct KeysInUse {
     pub current: String,
     /// Those with which some values may still be encrypted. Empty once a rotation is complete.
     pub previous: Vec<String>,
+    /// When the latest stolen authority was replaced, if the key has been replaced since.
+    #[serde(rename = "afterTheft", skip_serializing_if = "Option::is_none")]
+    pub after_theft: Option<String>,
+}
+
+impl KeysInUse {
+    /// The beginning of a rotation to the key `id`.
+    #[must_use]
+    pub fn rotated_to(mut self, id: String) -> Self {
+        let old = std::mem::replace(&mut self.current, id);
+        self.previous.extend(Some(old).filter(|it| !it.is_empty()));
+        self
+    }
 }
 
 impl Spec for Keyring {
