@@ -83,6 +83,9 @@ fn progress(Progress { updated, instances, waits_for, failure }: Progress) -> ap
 }
 
 fn absent_hosts(view: &View, app: &RunSpec) -> Vec<String> {
+    if view.absent_agents.is_empty() {
+        return Vec::new();
+    }
     let counted = view.instances_of(&app.id).filter(|instance| instance.counts());
     let agents = counted.filter_map(|instance| Some(&instance.task.as_ref()?.agent));
     let absent = agents.filter(|agent| view.absent_agents.contains(&agent.id));

@@ -49,9 +49,12 @@ pub(super) async fn finalize(
 
 /// The cluster version that all masters know. One that is silent since this one's start knows at least the cluster's.
 pub(super) fn version_of_masters(api: &Api) -> u32 {
-    let of_cluster = api.masters.read_state(|registry| *registry.version().borrow());
     let heard = api.masters.membership().borrow().registry_version;
-    heard.max(of_cluster.ok().flatten().unwrap_or_default())
+    heard.max(version_of_cluster(api).unwrap_or_default())
+}
+
+fn version_of_cluster(api: &Api) -> std::io::Result<u32> {
+    api.masters.read_state(|registry| registry.version().borrow().unwrap_or_default())
 }
 
 async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
@@ -60,9 +63,8 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
     else {
         return Err(unavailable("The master is busy".to_owned()));
     };
-    let version = api.masters.read_state(|registry| *registry.version().borrow());
-    let version = version.map_err(|error| unavailable(error.to_string()))?;
-    let version = ClusterVersion(version.unwrap_or_default());
+    let version =
+        ClusterVersion(version_of_cluster(api).map_err(|error| unavailable(error.to_string()))?);
 
     let mut pending = Vec::new();
     if version_of_masters(api) < VERSION {

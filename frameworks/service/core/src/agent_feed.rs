@@ -204,9 +204,10 @@ impl AgentFeed {
         let is_absent = known.as_ref().is_some_and(|it| it.state.is_absent());
         if is_absent != self.absent.contains(&id) {
             let absent = Arc::make_mut(&mut self.absent);
-            if !absent.remove(&id) {
-                absent.insert(id.clone());
-            }
+            match is_absent {
+                true => absent.insert(id.clone()),
+                false => absent.remove(&id),
+            };
         }
         let runtimes_of = |known: &KnownAgent| Some(known.agent.as_ref()?.runtimes.clone());
         let after = known.as_ref().and_then(runtimes_of);
