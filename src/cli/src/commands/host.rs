@@ -1,5 +1,7 @@
 //! `meros host VERB`: a host as a whole, with all its roles.
 
+use std::time::{Duration, Instant};
+
 use clap::builder::BoolishValueParser;
 use meros_api::hosts::{Host, Hosts};
 use meros_api::masters::{Master, Masters};
@@ -82,7 +84,7 @@ pub(crate) async fn problems(master: &Api) -> Vec<Problem> {
         .collect()
 }
 
-pub(super) async fn read(master: &Api) -> Result<Vec<Host>, Failure> {
+pub(crate) async fn read(master: &Api) -> Result<Vec<Host>, Failure> {
     match master.get::<Hosts>("/hosts").await {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
             Err(Failure::new("the leading master runs a release before 0.4.0")
@@ -179,14 +181,31 @@ async fn remove(
             it.or_hint("the host is removed; `meros master renew-ca --stolen` does the rest")
         });
     }
+    if !host.is_up() && host.roles.iter().any(|it| it == "gateway") {
+        wait_until_unlisted(&master, &host).await;
+    }
     outln!(
-        "host {} is removed; if it runs again, `meros leave --force` there deletes its data",
+        "host {} is removed; if it runs, `meros leave --force` there stops its roles and deletes its data",
         escape(&host.name)
     );
+    if host.is_up() && host.roles.iter().any(|it| it == "gateway") {
+        outln!("until then its gateway serves requests, and is listed");
+    }
     if host.tokens.iter().any(|it| it.starts_with("admin-")) {
         outln!("its context no longer works: `sudo meros init` on another server stores a new one");
     }
     Ok(())
+}
+
+/// The leader drops a gateway only after some silence. The host's token may have been this command's, so a failure ends it.
+async fn wait_until_unlisted(master: &Api, host: &Host) {
+    const WAIT_MAX: Duration = Duration::from_secs(20);
+    let began = Instant::now();
+    let is_listed =
+        |all: Vec<Host>| all.iter().any(|it| [&host.name, &host.address].contains(&&it.name));
+    while began.elapsed() < WAIT_MAX && read(master).await.is_ok_and(is_listed) {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
 }
 
 fn check_others(own: &Master, others: &[&Master], all: &Masters) -> Result<(), Failure> {
