@@ -40,6 +40,7 @@ mod dead_masters;
 mod history;
 mod namespaces;
 mod networks;
+mod vitals;
 mod whitelist;
 
 mod standalone_log;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::TryFutureExt;
-use http::header::{AUTHORIZATION, HeaderValue};
+use http::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use http::{Method, Request};
 use http_body_util::{BodyExt, Either};
 use hyper::body::Incoming;
@@ -37,7 +37,7 @@ use crate::front::session;
 use crate::grpc::{ENDPOINTS, STATE_STORE, is_grpc};
 use crate::paths::Route;
 use crate::sso::{self, SignOn};
-use crate::{object_routes, succession};
+use crate::{object_routes, succession, vitals};
 
 /// gRPC services that every master provides: Raft, enrolment, the endpoint table, and the state store,
 /// whose leader may be another master than the registry's.
@@ -104,6 +104,7 @@ pub(crate) async fn serve(
         let opens_stream = is_subscribe(&request) || request.uri().path().starts_with(AGENTS);
         let named_status = opens_stream.then(|| status.clone());
         let succession = is_succession(&request).then(|| (status.clone(), stopping.clone()));
+        let vitals = vitals::is_asked(&request).then(|| vitals::own(&identities));
         let answer = async move {
             if let Some((status, stopping)) = succession {
                 let query = request.uri().query().unwrap_or_default();
@@ -161,6 +162,9 @@ pub(crate) async fn serve(
             if let Some(masters) = masters.and_then(|masters| masters.try_into().ok()) {
                 answer.headers_mut().insert(MASTERS_HEADER, masters);
             }
+            answer
+                .headers_mut()
+                .extend(vitals.map(|it| (HeaderName::from_static(vitals::HEADER), it)));
             if let Some(status) = named_status {
                 succession::name_term(&status.borrow(), answer.headers_mut());
             }

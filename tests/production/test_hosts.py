@@ -121,6 +121,21 @@ class Losses(WithDatabase):
             self.assertEqual(tasks(one, "web"), before)
 
     @long_test
+    def test_a_server_without_an_agent_shows_its_clock_its_certificate_and_a_marathon_that_hangs(self):
+        with self.logs_on_failure():
+            one, two = self.one, self.two
+            _, token = self.init(one)
+            two.enable(SETUP, f"{MEROS} join {token} --foreground --no-agent")
+            wait_until_ready(two)
+            self.assertRegex(meros(one, "hosts"), rf"{two.address} +up .* 20\d\d-\d\d-\d\d +\+0s")
+            two.run(f"kill -STOP {two.children(SETUP)['marathon']}")
+            wait_for("the warning", lambda: re.search(f"{two.address} +host +marathon down", meros(one, "status")), 90)
+            self.assertEqual(re.findall("(?m) (up|degraded) ", meros(one, "hosts")), ["up", "degraded"])
+            self.assertNotIn("batch down", meros(one, "status"))
+            kill(two, "marathon")
+            eventually(one, f"[ $({MEROS} hosts | grep -c ' up ') = 2 ]")
+
+    @long_test
     def test_a_dead_master_makes_room_for_a_successor_and_five_servers_shrink_to_one(self):
         with self.logs_on_failure():
             options = "--foreground --no-agent --no-gateway --master-flag dead-master-timeout=20secs"

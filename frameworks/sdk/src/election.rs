@@ -16,6 +16,9 @@ use tracing::{debug, warn};
 
 use crate::state::{Expect, Lease, Masters, StateError, Transaction};
 
+/// A waiting candidate asks again after this time at the latest. The masters take that as a sign of life.
+const WATCH_TIME_MAX: Duration = Duration::from_secs(15);
+
 /// An election that has at most one leader at a time.
 #[derive(Debug, Clone)]
 pub struct Election {
@@ -131,7 +134,12 @@ impl Election {
             }
             if is_taken {
                 // A watch doesn't notice masters that joined; a new request does.
-                match timeout(self.ttl, self.store.watch(&self.office, revision).next()).await {
+                match timeout(
+                    self.ttl.min(WATCH_TIME_MAX),
+                    self.store.watch(&self.office, revision).next(),
+                )
+                .await
+                {
                     Err(_) | Ok(Ok(_) | Err(StateError::OutOfReach(_))) => continue,
                     Ok(Err(error)) => return Err(error),
                 }

@@ -25,6 +25,7 @@ use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use super::attention::{Finding, Survey};
+use super::host_signs::Signs;
 use super::legacy::View;
 use super::remote::{Asker, Remote};
 use super::views::ViewRequest;
@@ -106,7 +107,7 @@ struct Cluster {
 
 impl Cluster {
     async fn read(api: &Api, request: &Request, snapshot: &Snapshot) -> Result<Self, Rejection> {
-        let hosts = hosts::list(api, request, snapshot, &api.endpoints.reports().await)?;
+        let hosts = hosts::list(api, request, snapshot, &Signs::read(api, snapshot).await)?;
         let viewer = Caller { peer: None, ..request.caller.clone() };
         let rendered =
             api.views.render(ViewRequest { view: View::Metrics, viewer, gzip: false }).await;

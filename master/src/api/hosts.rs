@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use http::StatusCode;
-use meros_api::hosts::{Host, Hosts, Trouble};
+use meros_api::hosts::{Host, Hosts};
 use meros_master_core::registry::ops::Location;
 use meros_master_core::{AgentView, Answer, Input, Snapshot};
 use meros_master_term::jsonp::json;
@@ -16,19 +15,14 @@ use meros_objects::kinds::token::Token;
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_proto::ids::AgentId;
 use meros_proto::time::Timestamp;
-use meros_services::liveness::{Brake, Report};
-use meros_web::attention::{self, Problem};
+use meros_services::liveness::Report;
 use warp::reply::Response;
 
 use crate::api::Api;
+use crate::api::host_signs::Signs;
+use crate::vitals::Vitals;
 
 const UP: &str = Host::UP;
-/// A greater difference of clocks needs attention: schedules, tokens and logs go by them.
-const SKEW_MAX_SECS: u64 = 60;
-/// Renewals begin 30 days before a certificate's end, so they have failed for ten days by then.
-const EXPIRY_WARNING: Duration = Duration::from_secs(20 * 24 * 3_600);
-/// A duplicate tries again at least once a minute.
-const DUPLICATE_SHOWN: Duration = Duration::from_secs(150);
 
 /// By address, or by the id of an agent without one.
 #[derive(Default)]
@@ -39,76 +33,22 @@ pub(super) async fn answer(api: &Api, request: &Request) -> Result<Response, Rej
     else {
         return Err(unavailable("The master is busy"));
     };
-    let reports = api.endpoints.reports().await;
+    let signs = Signs::read(api, &snapshot).await;
     let hosts = match request.query.get("only") {
         Some("attention") => Vec::new(),
-        _ => list(api, request, &snapshot, &reports)?,
+        _ => list(api, request, &snapshot, &signs)?,
     };
-    let attention = brake(api).await.into_iter().chain(troubles(&snapshot, &reports)).collect();
-    let hosts = Hosts { hosts, attention };
+    let hosts = Hosts { hosts, attention: signs.troubles(&snapshot) };
     Ok(json(request, serde_json::to_vec(&hosts).expect("texts and numbers are JSON")))
-}
-
-/// Set while dead hosts would be replaced, but for the silence of many.
-pub(super) async fn brake(api: &Api) -> Option<Trouble> {
-    let is_on = api.objects.read(|it| it.table.replaces_dead_hosts());
-    let Brake { silent, agents } = api.endpoints.brake().await.filter(|_| is_on)?;
-    let Problem { name, state, detail, .. } = attention::of_brake(silent, agents);
-    Some(Trouble { name, state, detail })
-}
-
-/// What is wrong with the hosts of connected agents.
-pub(super) fn troubles(snapshot: &Snapshot, reports: &[Report]) -> Vec<Trouble> {
-    let (reports, now, mut all) = (by_agent(reports), snapshot.taken, Vec::new());
-    for agent in &snapshot.agents {
-        let mut add = |state: &str, detail: String| {
-            all.push(Trouble {
-                name: agent.spec.hostname.to_string(),
-                state: state.to_owned(),
-                detail,
-            });
-        };
-        if let Some(duplicate) = agent.duplicate.filter(|it| it.seen + DUPLICATE_SHOWN > now) {
-            let from = duplicate.address.map_or("another host".to_owned(), |it| it.to_string());
-            let own = agent.spec.ip_text();
-            add(
-                "duplicate",
-                format!(
-                    "{from} has a copy of the disk of {own}, and is refused: run `meros leave` there, or switch {own} \
-                     off if that is the wrong one"
-                ),
-            );
-        }
-        let Some(report) = reports.get(agent.id.as_str()).filter(|it| !it.is_suspect) else {
-            continue;
-        };
-        if let Some(skew) = skew(report, now).filter(|it| it.unsigned_abs() > SKEW_MAX_SECS) {
-            let direction = if skew > 0 { "ahead of" } else { "behind" };
-            add(
-                "wrong clock",
-                format!(
-                    "it is {} s {direction} the leading master's: run an NTP client on both",
-                    skew.abs()
-                ),
-            );
-        }
-        if let Some(expiry) = expiry(report).filter(|it| *it < now + EXPIRY_WARNING) {
-            add(
-                "certificate",
-                format!("it expires at {expiry}, and isn't renewed: the agent's log says why"),
-            );
-        }
-    }
-    all
 }
 
 pub(super) fn list(
     api: &Api,
     request: &Request,
     snapshot: &Snapshot,
-    reports: &[Report],
+    signs: &Signs,
 ) -> Result<Vec<Host>, Rejection> {
-    let (mut rows, reports) = (Rows::default(), by_agent(reports));
+    let mut rows = Rows::default();
     let releases = api.masters.membership().borrow().releases.clone();
     for master in api.masters.members().map_err(unavailable)?.all {
         let address = &master.member.address;
@@ -126,7 +66,7 @@ pub(super) fn list(
     let pressed = BTreeSet::from_iter(problems.into_iter().filter_map(|it| it.agent_id));
     for agent in &snapshot.agents {
         let host = rows.at(&agent.spec.ip_text());
-        add_agent(host, agent, reports.get(agent.id.as_str()).copied(), snapshot.taken);
+        add_agent(host, agent, signs.reports.get(agent.id.as_str()), snapshot.taken);
         host.pressure = match agent.spec.disk_full {
             true => Some("disk full".to_owned()),
             false => pressed.contains(agent.id.as_str()).then(|| "under pressure".to_owned()),
@@ -160,6 +100,15 @@ pub(super) fn list(
             UP,
             Some(&gateway.version),
         );
+    }
+    for (address, vitals) in &signs.servers {
+        add_vitals(rows.at(address), *vitals);
+    }
+    for framework in &signs.absent_frameworks {
+        let host = rows.at(&framework.address);
+        if host.state == UP {
+            Host::DEGRADED.clone_into(&mut host.state);
+        }
     }
     Ok(rows.0.into_values().collect())
 }
@@ -212,8 +161,12 @@ fn add_agent(host: &mut Host, agent: &AgentView, report: Option<&Report>, now: T
     add_role(host, "agent", state, agent.spec.release.as_deref());
     host.name = agent.spec.hostname.to_string();
     host.agents.push(agent.id.to_string());
-    host.certificate_expires = report.and_then(expiry).map(|it| it.to_string());
-    host.clock_skew_seconds = report.filter(|it| !it.is_suspect).and_then(|it| skew(it, now));
+    add_vitals(host, report.map(|it| Vitals::of_agent(it, now)).unwrap_or_default());
+}
+
+fn add_vitals(host: &mut Host, vitals: Vitals) {
+    host.certificate_expires = vitals.certificate_until.map(|it| it.to_string());
+    host.clock_skew_seconds = vitals.skew_seconds;
 }
 
 fn add_role(host: &mut Host, role: &str, state: &str, release: Option<impl AsRef<str>>) {
@@ -227,22 +180,6 @@ fn add_role(host: &mut Host, role: &str, state: &str, release: Option<impl AsRef
             all.push(new.to_owned());
         }
     }
-}
-
-fn by_agent(reports: &[Report]) -> BTreeMap<&str, &Report> {
-    reports.iter().map(|report| (&*report.agent, report)).collect()
-}
-
-/// In whole seconds, which hides the heartbeat's way.
-fn skew(report: &Report, now: Timestamp) -> Option<i64> {
-    let sent = i128::from(Some(report.heartbeat.sent_ms).filter(|it| *it > 0)?);
-    let received = i128::from(now.as_millis()) - i128::try_from(report.age.as_millis()).ok()?;
-    ((sent - received) / 1_000).try_into().ok()
-}
-
-fn expiry(report: &Report) -> Option<Timestamp> {
-    let seconds = u32::try_from(report.heartbeat.certificate_until).ok().filter(|it| *it > 0)?;
-    Some(Timestamp::from_millis(u64::from(seconds) * 1_000))
 }
 
 fn unavailable(why: impl ToString) -> Rejection {

@@ -22,6 +22,7 @@ mod cluster_metrics;
 mod drains;
 pub(crate) mod files;
 mod gateways;
+mod host_signs;
 mod hosts;
 pub(crate) mod logging;
 mod maintenance;

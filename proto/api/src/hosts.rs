@@ -30,9 +30,12 @@ pub struct Host {
 impl Host {
     /// The state of a host whose roles are all up.
     pub const UP: &str = "up";
+    /// That of a server whose Marathon or batch framework is down, and nothing else.
+    pub const DEGRADED: &str = "degraded";
 
+    /// Whether its master and agent are.
     pub fn is_up(&self) -> bool {
-        self.state == Self::UP
+        [Self::UP, Self::DEGRADED].contains(&&*self.state)
     }
 }
 

@@ -2,8 +2,9 @@
 //!
 //! Apps and jobs are judged as their APIs show them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use meros_api::gateways::GatewayView;
 use meros_api::networks::{Host, Networks};
@@ -79,16 +80,45 @@ pub fn agent_trouble(id: &str, state: &str) -> Option<String> {
     })
 }
 
-/// An agent that is absent has a problem of its own, so only an active one counts as disconnected from the networks.
-pub fn of_network(host: &Host, hostname: &str, agent_state: &str) -> Option<Problem> {
-    let state = match (host.connected, &host.shortage) {
-        (false, _) if !matches!(agent_state, "active" | "no resources") => return None,
-        (false, _) => "disconnected",
-        (true, Some(_)) => "no subnet",
-        (true, None) => "failing",
+/// The problems of hosts' networks, each with its agent's id. `agents` has the name and state of each id.
+///
+/// An agent that is absent has a problem of its own. So it doesn't count as disconnected from the networks, and what
+/// other hosts say about its tunnel is left out.
+pub fn of_networks<'a>(
+    networks: &'a Networks,
+    agents: &BTreeMap<&str, (String, String)>,
+) -> Vec<(&'a str, Problem)> {
+    let is_absent =
+        |state: &str| matches!(state, "silent" | "disconnected" | "reconnecting" | "unreachable");
+    let absent = networks
+        .hosts
+        .iter()
+        .filter(|it| agents.get(&*it.agent).is_some_and(|it| is_absent(&it.1)));
+    let absent = BTreeSet::from_iter(absent.filter_map(|it| it.address.as_deref()));
+    let is_explained = |problem: &str| {
+        let named = Vec::from_iter(tunnels_in(problem));
+        !named.is_empty() && named.iter().all(|it| absent.contains(it))
     };
-    let detail = Vec::from_iter(host.all_problems()).join("; ");
-    (!detail.is_empty()).then(|| problem("network", hostname, state, detail))
+    let of_host = |host: &'a Host| {
+        let (hostname, agent_state) = agents.get(&*host.agent).filter(|it| !is_absent(&it.1))?;
+        let state = match (host.connected, &host.shortage) {
+            (false, _) if !matches!(&**agent_state, "active" | "no resources") => return None,
+            (false, _) => "disconnected",
+            (true, Some(_)) => "no subnet",
+            (true, None) => "failing",
+        };
+        let detail = Vec::from_iter(host.all_problems().filter(|it| !is_explained(it))).join("; ");
+        (!detail.is_empty()).then(|| (&*host.agent, problem("network", hostname, state, detail)))
+    };
+    networks.hosts.iter().filter_map(of_host).collect()
+}
+
+/// The tunnels that a problem of a host's network names, by their addresses and ports.
+pub fn tunnels_in(problem: &str) -> impl Iterator<Item = &str> {
+    problem
+        .split(' ')
+        .map(|it| it.trim_end_matches([',', '.', ':']))
+        .filter(|it| it.parse::<SocketAddrV4>().is_ok())
 }
 
 /// Whether requests from gateways to apps have to go through tunnels.
@@ -215,4 +245,36 @@ pub fn problem(kind: &'static str, name: &str, state: &str, detail: String) -> P
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dead_host_is_no_problem_of_the_other_hosts_networks() {
+        let host = |agent: &str, number: u8, named: &str| Host {
+            agent: agent.to_owned(),
+            address: Some(format!("10.0.0.{number}:51871")),
+            connected: true,
+            problems: vec![format!("The tunnel gets no answer from {named}. The host is down.")],
+            ..Host::default()
+        };
+        let hosts = vec![
+            host("dead", 1, "10.0.0.2:51871"),
+            host("blocked", 2, "10.0.0.1:51871, 10.0.0.3:51871"),
+            host("fine", 3, "10.0.0.1:51871"),
+        ];
+        let networks = Networks { hosts, ..Networks::default() };
+        for (state, expected) in
+            [("silent", &["blocked"][..]), ("active", &["dead", "blocked", "fine"])]
+        {
+            let states = [("dead", state), ("blocked", "active"), ("fine", "active")];
+            let agents = states.map(|(id, state)| (id, (id.to_owned(), state.to_owned()))).into();
+            assert_eq!(
+                Vec::from_iter(of_networks(&networks, &agents).into_iter().map(|it| it.0)),
+                expected
+            );
+        }
+    }
 }

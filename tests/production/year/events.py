@@ -14,6 +14,7 @@ from year.world import World
 
 # Certificates are renewed in the last 30 of their 90 days, so one stride can't pass all of those.
 STRIDE_DAYS = 25
+REFUSAL = "can't register with the master"
 
 
 def listed(world: World) -> dict[str, Json]:
@@ -74,13 +75,25 @@ def reboot_with_another_address(world: World) -> None:
 
 
 def set_a_clock_wrong(world: World) -> None:
-    host, seconds = world.random.choice(world.cluster.agents), world.random.choice((-600, 600, 7200))
+    cluster = world.cluster
+    # The leader's clock is the measure.
+    host = world.random.choice([it for it in cluster.hosts if it is not cluster.leader()])
+    seconds = world.random.choice((-600, 600, 7200))
     world.note(f"set_clock {host} {seconds:+}")
     world.harmed.add(host)
     world.cluster.set_clock(host, seconds)
-    wait_for_status(world, f"{host.name} +host +wrong clock")
+    wait_for_status(world, f"({host.name}|{host.address}) +host +wrong clock")
     world.note(f"set_clock {host} +0")
     world.cluster.set_clock(host)
+
+
+def let_a_framework_hang(world: World) -> None:
+    host, role = world.victim(world.cluster.servers), world.random.choice(("marathon", "batch"))
+    pid = host.children(SETUP)[role]
+    world.run(host, f"kill -STOP {pid} # {role}")
+    wait_for_status(world, f"{host.address} +host +{role} down")
+    assert listed(world)[host.address]["state"] == "degraded"
+    world.run(host, f"kill -KILL {pid}")
 
 
 def let_months_pass(world: World) -> None:
@@ -96,7 +109,7 @@ def let_months_pass(world: World) -> None:
 
         def are_renewed(soon: datetime = soon) -> bool:
             hosts = listed(world)
-            ends = [hosts[host.address]["certificate_expires"] for host in cluster.agents if host.is_reachable]
+            ends = [hosts[host.address]["certificate_expires"] for host in cluster.hosts if host.is_reachable]
             return all(end and datetime.fromisoformat(end) > soon for end in ends)
 
         wait_for("renewed certificates", are_renewed)
@@ -107,7 +120,9 @@ def leave_an_agent_off_for_months(world: World) -> None:
     before = listed(world)[host.address]["agents"]
     world.act(host, "switch_off")
     let_months_pass(world)
+    refusals = host.log(SETUP).count(REFUSAL)
     world.act(host, "switch_on")
+    wait_for("the refusal", lambda: host.log(SETUP).count(REFUSAL) > refusals)
     wait_for_status(world, f"{host.name} .*`sudo meros join")
     world.meros_on(host, "join " + world.meros("join-token agent").strip())
     assert wait_until_up(world, host)["agents"] == before
@@ -221,6 +236,7 @@ ALL = [
     reboot_with_other_memory,
     reboot_with_another_address,
     set_a_clock_wrong,
+    let_a_framework_hang,
     renew_the_authority,
     leave_an_agent_off_for_months,
     reimage_a_server,

@@ -1,6 +1,6 @@
 //! The problems of all parts of the cluster, and who may see which.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use meros_api::networks::Networks;
 use meros_master_core::Snapshot;
@@ -8,13 +8,13 @@ use meros_master_term::viewer::Viewer;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
-use meros_services::liveness::Report;
 use meros_web::attention::{self, Problem};
 use tokio::runtime::Handle;
 
 use super::objects::OfObjects;
+use crate::api::host_signs::Signs;
 use crate::api::remote::Remote;
-use crate::api::{Api, agent_states, hosts, masters, networks};
+use crate::api::{Api, agent_states, masters, networks};
 use crate::paths::Route;
 
 /// A problem, and where to look for more.
@@ -57,16 +57,15 @@ impl<'a> Survey<'a> {
         remote: &Remote,
         runtime: &Handle,
     ) -> Self {
-        let (reports, brake, networks) = runtime.block_on(async {
-            tokio::join!(api.endpoints.reports(), hosts::brake(api), networks::summary(api))
-        });
+        let (signs, networks) = runtime
+            .block_on(async { tokio::join!(Signs::read(api, snapshot), networks::summary(api)) });
         let all = api
             .masters
             .members()
             .map(|it| masters::view(it, &api.store.node().membership().borrow()));
         let all = all.unwrap_or_default().masters;
         let of_masters = all.iter().filter_map(|it| attention::of_master(&it.address, it.active));
-        let troubles = brake.into_iter().chain(hosts::troubles(snapshot, &reports));
+        let troubles = signs.troubles(snapshot).into_iter();
         let of_hosts =
             troubles.map(|it| attention::problem("host", &it.name, &it.state, it.detail));
         let of_apps = remote.apps.iter().filter_map(attention::of_app);
@@ -80,7 +79,7 @@ impl<'a> Survey<'a> {
                 .map(Finding::on("/ui/masters"))
                 .chain(of_hosts.map(Finding::on("/ui/agents")))
                 .collect(),
-            of_agents: of_agents(snapshot, &reports, &networks),
+            of_agents: of_agents(api, snapshot, &signs, &networks),
             of_plugins: of_plugins.map(Finding::on("/ui/frameworks")).collect(),
             of_workloads: of_apps
                 .map(Finding::on("/ui/app"))
@@ -152,20 +151,28 @@ impl<'a> Survey<'a> {
     }
 }
 
-fn of_agents(snapshot: &Snapshot, reports: &[Report], networks: &Networks) -> Vec<Finding> {
-    let silent =
-        BTreeSet::from_iter(reports.iter().filter(|it| it.is_suspect).map(|it| &*it.agent));
-    let hosts = BTreeMap::from_iter(networks.hosts.iter().map(|host| (&*host.agent, host)));
-    let mut all = Vec::new();
+fn of_agents(api: &Api, snapshot: &Snapshot, signs: &Signs, networks: &Networks) -> Vec<Finding> {
+    let (mut agents, mut all) = (BTreeMap::new(), Vec::new());
     for agent in agent_states::all(snapshot) {
-        let (id, hostname) = (agent.id.as_str(), agent.hostname());
-        let state =
-            if agent.state == "active" && silent.contains(id) { "silent" } else { agent.state };
-        let of_network =
-            hosts.get(id).and_then(|host| attention::of_network(host, hostname, state));
-        let problems = attention::of_agent(id, hostname, state).into_iter().chain(of_network);
-        all.extend(problems.map(Finding::of("/ui/agent", id)));
+        let id = agent.id.as_str();
+        let is_silent =
+            agent.state == "active" && signs.reports.get(id).is_some_and(|it| it.is_suspect);
+        let state = if is_silent { "silent" } else { agent.state };
+        let recorded = || {
+            api.masters
+                .read_state(|it| Some(it.state().location(agent.id)?.hostname.clone()))
+                .ok()?
+        };
+        let hostname = agent
+            .registered
+            .map(|it| it.spec.hostname.to_string())
+            .or_else(recorded)
+            .unwrap_or_default();
+        all.extend(attention::of_agent(id, &hostname, state).map(Finding::of("/ui/agent", id)));
+        agents.insert(id, (hostname, state.to_owned()));
     }
+    let of_networks = attention::of_networks(networks, &agents).into_iter();
+    all.extend(of_networks.map(|(id, problem)| Finding::of("/ui/agent", id)(problem)));
     all
 }
 

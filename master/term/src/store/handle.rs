@@ -9,6 +9,7 @@ use bytes::Bytes;
 use meros_master_raft::RequestError;
 use meros_master_store::{LeaseId, Limits, Op, Refused, Usage};
 use meros_runtime::spawn::spawn_blocking;
+use meros_runtime::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::database_transfer;
@@ -65,6 +66,19 @@ impl StoreHandle {
             reply,
         });
         answer.await.map_err(|_| tonic::Status::unavailable("the store has stopped"))
+    }
+
+    /// Whether the framework whose token has this hash hasn't called for long. False unless this master leads the store.
+    pub fn is_absent(&self, token: &str) -> bool {
+        self.shared
+            .leader_term()
+            .is_some_and(|term| lock(&self.shared.attendance).is_absent(term, token))
+    }
+
+    pub(super) fn note_call(&self, token: String) {
+        if let Some(term) = self.shared.leader_term() {
+            lock(&self.shared.attendance).note(term, token);
+        }
     }
 
     /// Commits and applies an operation. Returns its revision.

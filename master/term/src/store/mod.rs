@@ -22,6 +22,7 @@
 //! readers. A single master needs no confirmation.
 
 mod allowance;
+mod attendance;
 mod database;
 mod database_transfer;
 mod handle;
@@ -38,6 +39,7 @@ pub(crate) mod tests;
 mod view;
 mod worker;
 
+pub use attendance::ABSENCE;
 pub use database::StoreError;
 pub use handle::StoreHandle;
 pub use open::{open, restore};

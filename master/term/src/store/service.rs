@@ -5,8 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt, stream};
-use meros_access::Guard;
+use meros_access::{Guard, Subject, api_token};
 use meros_master_store::{Commit, LeaseId, Op, Refused};
+use meros_objects::Policy;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::state::state_store_server::{StateStore, StateStoreServer};
 use meros_proto::state::{
@@ -72,12 +73,23 @@ impl StoreService {
         }
         Ok(caller.principal.as_deref().map(Arc::from))
     }
+
+    fn note_attendance<T>(&self, request: &Request<T>) {
+        let subject = grpc_caller(request.extensions()).ok().and_then(Subject::of);
+        let header = request.metadata().get("authorization").and_then(|it| it.to_str().ok());
+        if subject.is_some_and(|it| it.holds(Policy::SystemFramework))
+            && let Some(token) = header.and_then(api_token::in_header)
+        {
+            self.handle.note_call(api_token::hash(&token));
+        }
+    }
 }
 
 #[tonic::async_trait]
 impl StateStore for StoreService {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let principal = self.authorize(&request, &request.get_ref().namespace)?;
+        self.note_attendance(&request);
         get(&self.handle, principal, request.into_inner()).await.map(Response::new)
     }
 
@@ -156,6 +168,7 @@ impl StateStore for StoreService {
         request: Request<KeepAliveRequest>,
     ) -> Result<Response<KeepAliveResponse>, Status> {
         let principal = self.authorize(&request, &request.get_ref().namespace)?;
+        self.note_attendance(&request);
         let KeepAliveRequest { namespace, lease } = request.into_inner();
         let ttl = self.handle.keep_alive(namespace.into(), principal, LeaseId(lease)).await;
         let ttl = ttl.map_err(|why| unavailable_status(&self.handle, &why))?.map_err(status_of)?;

@@ -17,6 +17,7 @@ use meros_runtime::sync::lock;
 use tokio::sync::{oneshot, watch};
 use tracing::info;
 
+use super::attendance::Attendance;
 use super::database::{StoreDatabase, StoreError};
 use super::database_transfer::ReceivedDatabase;
 use super::replica::{AppliedEntry, Replica};
@@ -84,6 +85,7 @@ pub(super) struct Shared {
     answered: AtomicU64,
     leader_term: AtomicU64,
     pub(super) usage: watch::Sender<Usage>,
+    pub(super) attendance: Mutex<Attendance>,
     /// A database received from another master.
     received: Mutex<Option<ReceivedDatabase>>,
 }
@@ -98,6 +100,7 @@ impl Shared {
             answered: AtomicU64::new(0),
             leader_term: AtomicU64::new(0),
             usage: watch::Sender::new(replica.state().usage()),
+            attendance: Mutex::default(),
             received: Mutex::new(None),
         }
     }

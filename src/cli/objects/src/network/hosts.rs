@@ -36,9 +36,8 @@ impl Hosts {
         let is_own = |host: &Host| host.members > 0 && agents.contains(&*host.agent);
         let own = self.0.hosts.iter().filter(|it| is_own(it));
         let tunnels = BTreeSet::from_iter(own.filter_map(|it| it.address.as_deref()));
-        let names_tunnel = |problem: &str| {
-            problem.split(' ').any(|it| tunnels.contains(it.trim_end_matches([',', '.', ':'])))
-        };
+        let names_tunnel =
+            |problem: &str| attention::tunnels_in(problem).any(|it| tunnels.contains(it));
         let mut lines = Vec::new();
         for host in &self.0.hosts {
             let problems = host.problems.iter().filter(|it| is_own(host) || names_tunnel(it));
@@ -48,12 +47,12 @@ impl Hosts {
     }
 
     pub fn problems(&self, agents: &[Agent]) -> Vec<Problem> {
-        let troubled = self.0.hosts.iter().filter(|host| host.all_problems().next().is_some());
-        let problems = troubled.filter_map(|host| {
-            let agent = agents.iter().find(|it| it.id == host.agent)?;
-            attention::of_network(host, &agent.hostname, &agent.state().to_string())
-        });
-        problems.collect()
+        let agents =
+            agents.iter().map(|it| (&*it.id, (it.hostname.clone(), it.state().to_string())));
+        attention::of_networks(&self.0, &agents.collect())
+            .into_iter()
+            .map(|(_, problem)| problem)
+            .collect()
     }
 
     pub async fn gateways_without_tunnel(&self, master: &Api) -> Vec<Problem> {

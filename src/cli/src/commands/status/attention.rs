@@ -84,7 +84,7 @@ pub(super) async fn find(
     all.extend(host::problems(master).await);
     // A cause comes before its victims.
     all.extend(Quotas::read(master).await.attention());
-    all.extend(agents.iter().filter_map(of_agent));
+    all.extend(of_agents(master, agents).await);
     // Mesos and earlier releases have no networks.
     let hosts = findings.take("networks", Hosts::read(master).await, false);
     all.extend(hosts.problems(agents));
@@ -160,8 +160,18 @@ fn of_master(master: &Master) -> Option<Problem> {
     attention::of_master(&master.address, master.active)
 }
 
-fn of_agent(agent: &Agent) -> Option<Problem> {
-    attention::of_agent(&agent.id, &agent.hostname, &agent.state().to_string())
+/// Only the list of hosts has the names of unreachable agents.
+async fn of_agents(master: &Api, agents: &[Agent]) -> Vec<Problem> {
+    let lacks_names = agents.iter().any(|it| it.hostname.is_empty());
+    let hosts = if lacks_names { host::read(master).await.unwrap_or_default() } else { Vec::new() };
+    let names = BTreeMap::from_iter(
+        hosts.iter().flat_map(|host| host.agents.iter().map(|id| (id, &host.name))),
+    );
+    let of_agent = |agent: &Agent| {
+        let name = names.get(&agent.id).copied().unwrap_or(&agent.hostname);
+        attention::of_agent(&agent.id, name, &agent.state().to_string())
+    };
+    agents.iter().filter_map(of_agent).collect()
 }
 
 fn of_framework(it: &Value) -> Option<Problem> {

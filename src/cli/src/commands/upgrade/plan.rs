@@ -110,7 +110,7 @@ pub(super) fn instructions(mut hosts: Vec<&ManualHost>, package: Option<&str>) -
         "these hosts have no agent that can upgrade them. {first}, and run these commands one after the other:{}",
         String::from_iter(hosts.iter().map(line))
     ))
-    .hint("then repeat this command, which does the rest and checks all hosts")
+    .hint("then repeat this command, which does the rest and checks all hosts. `meros init --no-tasks` gives a server an agent")
 }
 
 /// The release that hosts are compared with. This program's stands in while no host has named one.
