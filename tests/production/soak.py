@@ -92,8 +92,8 @@ class Soak(unittest.TestCase):
                 passed = time.monotonic() - start
                 if passed > SECONDS:
                     return
-                # It restarts the spared hosts too, whose growth is judged by the last two thirds.
-                if step is not events.upgrade or not IS_AGED or passed < SECONDS / 3:
+                # These restart spared hosts too, whose growth is judged by the last two thirds.
+                if step not in (events.upgrade, events.lose_most_servers_for_good) or not IS_AGED or passed < SECONDS / 3:
                     yield step
 
     def take(self, step):

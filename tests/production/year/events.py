@@ -7,7 +7,7 @@ import re
 import shutil
 from datetime import UTC, datetime, timedelta
 
-from cluster import IMAGES, SERVER, SETUP, Json, wait_for
+from cluster import IMAGES, READY, SERVER, SETUP, Json, wait_for, wait_until_ready
 from hosts import SHIFTED_CLOCK, Host
 from load import WEB
 from year.world import World
@@ -138,6 +138,8 @@ def replace_a_dead_server(world: World) -> None:
     host = world.victim(world.cluster.servers)
     world.act(host, "switch_off")
     wait_for_status(world, f"{host.address}:5050 +master +silent")
+    if world.random.choice((False, True)):
+        world.meros(f"master remove {host.address} --yes")
     world.meros(f"host remove {host.address} --yes")
     assert host.address not in listed(world)
     empty(world, host)
@@ -193,6 +195,55 @@ def add_an_agent_and_lose_it(world: World) -> None:
     empty(world, host)
 
 
+def maintain_an_agent_and_give_it_up(world: World) -> None:
+    host, cluster = world.spares[0], world.cluster
+    join(world, host, "agent")
+    assert "nftables" in world.meros_on(host, "doctor || :")
+    where = f"--constraint node.hostname=={host.address} --stop-grace-period 0s --cpus 0.05 --memory 32m"
+    world.meros(f"app run --name /guest --ordered {where} --monitor 0s busybox sleep 99999")
+
+    def running() -> list[str]:
+        return [it["id"] for it in cluster.read("/v2/apps/guest/tasks")["tasks"] if it["state"] == "TASK_RUNNING"]
+
+    before = running()
+    world.meros("app replace /guest/0 --yes")
+    wait_for("its successor", lambda: running() not in ([], before))
+    world.harmed.add(host)
+    world.meros(f"maintenance schedule {host.address}")
+    world.meros(f"maintenance start {host.address} --yes")
+    wait_for("the end of its tasks", lambda: not host.run("pgrep -x sleep || :"))
+    world.meros(f"maintenance stop {host.address}")
+    world.meros_on(host, "join " + world.meros("join-token agent").strip())
+    wait_for("the app's return", lambda: running() and host.run("pgrep -x sleep || :"))
+    world.meros(f"agent remove {host.address} --yes")
+    world.meros("app remove /guest --yes")
+    assert host.address not in listed(world)
+    empty(world, host)
+
+
+def lose_most_servers_for_good(world: World) -> None:
+    """The first one leads, so that it has all that was acknowledged."""
+    cluster = world.cluster
+    first, *lost = cluster.servers
+    if cluster.leader() is not first:
+        world.meros(f"master transfer {first.address}")
+    # The store's leader follows that of the registry.
+    world.sleep(3)
+    for host in lost:
+        world.act(host, "switch_off")
+    world.act(first, "stop", SETUP)
+    world.meros_on(first, "master recover --others-are-lost")
+    times = first.log(SETUP).count(READY)
+    world.act(first, "start_enabled")
+    wait_until_ready(first, times + 1)
+    world.meros("master resume")
+    for host in lost:
+        world.meros(f"host remove {host.address} --yes")
+        empty(world, host)
+    for host in lost:
+        join(world, host, "server")
+
+
 def boot_a_copy_of_an_agent(world: World) -> None:
     host, copy = world.victim(world.cluster.agents), world.spares[0]
     world.act(host, "switch_off")
@@ -244,6 +295,8 @@ ALL = [
     shut_out_a_stolen_server,
     grow_to_five_servers_and_shrink,
     add_an_agent_and_lose_it,
+    maintain_an_agent_and_give_it_up,
+    lose_most_servers_for_good,
     boot_a_copy_of_an_agent,
     upgrade,
 ]

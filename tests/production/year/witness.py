@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -64,6 +65,7 @@ class Witness:
         self.outages_seen += len(self._outages)
         self._outages.clear()
         tried: set[str] = set()
+        began, latest = time.monotonic(), []
 
         def is_calm() -> bool:
             text = status(self._world)
@@ -71,12 +73,16 @@ class Witness:
                 tried.add(advice)
                 self._world.meros(REMEDIES[advice])
             rows = re.search(r"(?s)NEEDS ATTENTION.*?\n(.*)\n`meros why", text)
-            return bool(rows) and all(EXPECTED.search(row) for row in rows[1].splitlines())
+            unexpected = [row for row in rows[1].splitlines() if not EXPECTED.search(row)] if rows else [text]
+            latest[:] = unexpected or latest
+            return not unexpected
 
         try:
             wait_for("a calm status", is_calm, 180)
         except AssertionError as error:
             raise AssertionError(f"{error}:\n{status(self._world)}") from None
+        if (took := time.monotonic() - began) > OUTAGE_SECONDS:
+            print(f"         calm after {took:.0f} s: {' '.join(' '.join(latest).split())}", file=sys.stderr)
 
     def check_ends(self) -> None:
         """A new leader ends some alerts only after a minute, so steps don't wait for this."""

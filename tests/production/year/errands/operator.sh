@@ -8,6 +8,8 @@ meros alert remove "$N"
 lacks "$N" meros alert list
 meros alert configure --notify-hosts "$N.test:443"
 shows "$N.test" meros alert configure
+meros master recovery-key --replace >recovery.key
+shows . cat recovery.key
 meros master backup cluster.backup
 shows cluster.backup find . -name cluster.backup -size +1k
 meros debug bundle bundle.tar.gz
@@ -33,3 +35,9 @@ shows . meros quota enforce
 shows work.dir meros debug flags master
 shows elected meros debug metrics master
 shows version meros debug get master /version
+shows 'agent --join' meros master tokens --ttl 1h
+lacks shop meros app orphans
+shows ^service meros plugin proto
+shows _meros meros completions bash
+meros man pages
+shows meros-upgrade ls pages
