@@ -28,6 +28,7 @@ from year.world import World
 AGENT_FLAGS = "--agent-flag gc-max-sandboxes=100 --agent-flag container-log-max-size=1MB"
 DISK_BYTES = 3 << 30
 SECONDS = int(os.environ.get("MEROS_SOAK_SECS", "3600"))
+RATE = float(os.environ.get("MEROS_SOAK_RATE", "1"))
 # Growth can only be judged once the store's history is full.
 IS_AGED = os.environ.get("MEROS_SOAK_AGE") != "0"
 
@@ -77,6 +78,8 @@ class Soak(unittest.TestCase):
         if IS_AGED:
             age(self.world.cluster)
         self.world.deploy()
+        for client in self.world.clients:
+            client.rate *= RATE
         self.world.check_recovery()
         self.witness = Witness(self.world)
         self.addCleanup(self.witness.stop)

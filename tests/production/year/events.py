@@ -206,15 +206,16 @@ def maintain_an_agent_and_give_it_up(world: World) -> None:
         return [it["id"] for it in cluster.read("/v2/apps/guest/tasks")["tasks"] if it["state"] == "TASK_RUNNING"]
 
     before = running()
-    world.meros("app replace /guest/0 --yes")
-    wait_for("its successor", lambda: running() not in ([], before))
     world.harmed.add(host)
     world.meros(f"maintenance schedule {host.address}")
     world.meros(f"maintenance start {host.address} --yes")
-    wait_for("the end of its tasks", lambda: not host.run("pgrep -x sleep || :"))
+    wait_for("the end of its tasks", lambda: not host.run("pgrep -xf 'sleep 99999' || :"))
     world.meros(f"maintenance stop {host.address}")
     world.meros_on(host, "join " + world.meros("join-token agent").strip())
-    wait_for("the app's return", lambda: running() and host.run("pgrep -x sleep || :"))
+    # As in Mesos, it is a new agent, and nobody has confirmed the end of the instance.
+    wait_for_status(world, "/guest .*`meros app replace /guest/0`")
+    world.meros("app replace /guest/0 --yes")
+    wait_for("its successor", lambda: running() not in ([], before) and host.run("pgrep -xf 'sleep 99999' || :"))
     world.meros(f"agent remove {host.address} --yes")
     world.meros("app remove /guest --yes")
     assert host.address not in listed(world)

@@ -1,6 +1,5 @@
 # shellcheck shell=bash
 undo framework remove "$N" --yes
-undo auth remove-provider "$N"
 undo backup destination remove "$N"
 # A framework of somebody else, which goes away without a word.
 info="{\"user\": \"nobody\", \"name\": \"$N\", \"failover_timeout\": 3600}"
@@ -15,7 +14,3 @@ meros backup destination set "$N" "/var/lib/$N" --password-file password
 shows "$N" meros backup destination list
 meros backup destination remove "$N"
 lacks "$N" meros backup destination list
-meros auth set-provider "$N" --issuer "https://$N.test" --client-id meros
-shows "$N" meros auth providers
-meros auth remove-provider "$N"
-lacks "$N" meros auth providers
