@@ -102,6 +102,15 @@ async fn folders_of_remapped_ids_keep_working_and_a_file_system_without_mapping_
         assert_eq!(shell(&format!("stat -c %u {srv}/{folder}/new")), "200000");
     }
 
+    shell(&format!("mkdir -m 700 {srv}/open/of-the-host"));
+    for (folder, cause) in [("open", "mixed owners"), (".", "a ramfs below")] {
+        assert!(host.run(&at_data(folder), by("daemon", "true")).await.contains(NOTICE), "{cause}");
+    }
+    let in_memory =
+        busybox(&["tmpfs=/a:mode=0700".into(), "tmpfs=/b:uid=999,gid=998,mode=0700".into()]);
+    let owners = by("daemon", "touch /a/file && echo $(stat -c %u:%g /a /b)");
+    assert_eq!(host.run(&in_memory, owners).await, "0:0 999:998");
+
     let write = by("daemon", "touch /data/file && echo written");
     assert_eq!(host.run(&at_data("plain/missing"), write.clone()).await, "written");
     let seen = host.run(&at_data("plain/closed"), write.clone()).await;

@@ -27,6 +27,13 @@ struct Entries {
     has_foreign: bool,
 }
 
+/// Which mounts of a tree are mapped.
+#[derive(PartialEq)]
+enum Mapped {
+    All,
+    OnlyTop,
+}
+
 /// Whether the file system of `path` has id-mapped mounts. `exchange` is that of [`Owners`].
 pub fn can_map_owners(path: &CStr, exchange: &CStr) -> bool {
     let tree = open(CWD, path, ResolveFlags::empty()).and_then(clone_tree);
@@ -44,9 +51,16 @@ impl Owners {
             // A folder of the host may be open to all, and have a remapped container's files.
             let is_due = !self.is_remapped || top.st_uid < IDS && !entries.has_own;
             let exchange = self.exchange.as_deref().filter(|_| is_due);
-            let is_mapped = exchange.is_some_and(|exchange| map(tree, exchange).is_ok());
             let needed = if read_only { OTHERS_READ } else { OTHERS_WRITE };
-            !is_mapped && top.st_mode & needed == 0 && !entries.has_own
+            let is_closed = top.st_mode & needed == 0;
+            match exchange.and_then(|exchange| map(tree, exchange).ok()) {
+                Some(mapped) => mapped == Mapped::OnlyTop,
+                // Another container's file has ended the mapping, and earlier runs may have written with it.
+                None if entries.has_own => {
+                    self.exchange.is_some() && (is_closed || entries.has_foreign)
+                }
+                None => is_closed,
+            }
         };
         if may_be_closed {
             // The task starts without it too.
@@ -79,9 +93,10 @@ impl Owners {
 }
 
 /// If one of the mounts below can't be mapped, only the top one is.
-fn map(tree: &OwnedFd, exchange: &CStr) -> Result<()> {
+fn map(tree: &OwnedFd, exchange: &CStr) -> Result<Mapped> {
     let namespace = fs::open(exchange, OFlags::CLOEXEC, Mode::empty())?;
     let attributes = [libc::MOUNT_ATTR_IDMAP, 0, 0, namespace.as_raw_fd().cast_unsigned().into()];
     set_attributes(tree, libc::AT_RECURSIVE, attributes)
-        .or_else(|_| set_attributes(tree, 0, attributes))
+        .map(|()| Mapped::All)
+        .or_else(|_| set_attributes(tree, 0, attributes).map(|()| Mapped::OnlyTop))
 }

@@ -195,8 +195,14 @@ impl fmt::Display for SetupStep {
             Self::PivotRoot { .. } => write!(f, "change its root directory"),
             Self::MakeDirectory(path) | Self::ChangeDirectory(path) => write!(f, "enter {path:?}"),
             Self::TakeTerminal => write!(f, "take its terminal"),
+            Self::Rlimit { hard: u64::MAX, .. } => {
+                write!(f, "lift an rlimit, for which the agent needs CAP_SYS_RESOURCE")
+            }
             Self::Rlimit { soft, hard, .. } => write!(f, "set an rlimit to {soft} and {hard}"),
             Self::EnterUserNamespace => write!(f, "enter its user namespace"),
+            Self::SetGroups { gid, groups } if groups.iter().any(|it| it != gid) => {
+                write!(f, "join the group {gid} and the further groups {groups:?}")
+            }
             Self::SetGroups { gid, .. } => write!(f, "join the group {gid}"),
             Self::NoNewPrivileges | Self::Seccomp(_) => write!(f, "restrict its system calls"),
             Self::SetUser { uid, .. } => write!(f, "become user {uid}"),

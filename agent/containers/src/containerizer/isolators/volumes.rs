@@ -141,11 +141,20 @@ fn create_as_docker(
 }
 
 /// In an image it has the mode of the directory that it hides, as in Docker. It then belongs to the container's user,
-/// so that this one can write.
+/// so that this one can write. With a mode it belongs to the container's root.
 fn tmpfs(container: &Container<'_>, options: &str, read_only: bool) -> Result<MountSource, String> {
     let (mut flags, mut data) = (MountFlags::NOSUID | MountFlags::NODEV, Vec::new());
+    let offset = container.user.id_offset.unwrap_or_default();
     for option in options.split_terminator(',') {
-        match option.split('=').next().unwrap_or_default() {
+        let (name, value) = option.split_once('=').unwrap_or((option, ""));
+        match name {
+            // It is mounted outside of the container's user namespace.
+            "uid" | "gid" if offset > 0 => {
+                let id: u16 = value
+                    .parse()
+                    .map_err(|_| format!("the tmpfs option {option:?} needs an id below 65536"))?;
+                data.push(format!("{name}={}", offset + u32::from(id)));
+            }
             "size" | "mode" | "uid" | "gid" | "nr_inodes" => data.push(option.to_owned()),
             "noexec" => flags |= MountFlags::NOEXEC,
             "noatime" => flags |= MountFlags::NOATIME,
@@ -154,6 +163,7 @@ fn tmpfs(container: &Container<'_>, options: &str, read_only: bool) -> Result<Mo
         }
     }
     if container.image.is_none() || read_only || data.iter().any(|it| it.starts_with("mode=")) {
+        data.splice(..0, (offset > 0).then(|| format!("uid={offset},gid={offset}")));
         let options = c_text(data.join(","))?;
         return Ok(MountSource::FileSystem { kind: c"tmpfs".into(), flags: flags.bits(), options });
     }
