@@ -12,6 +12,8 @@ use crate::setup::Ports;
 
 /// Stands in commands for the addresses of other hosts, where no network has them all.
 const PEER: &str = "PEER";
+/// The kernel allows no more.
+const JUMPS_MAX: usize = 16;
 
 /// A port or a range that must be open.
 struct Opening {
@@ -101,12 +103,16 @@ fn accepts(rule: &str, protocol: &str, range: &str) -> bool {
 fn of_chain(chain: &Value, ports: &Ports) -> Option<String> {
     let [family, table, name, hook, policy] = ["family", "table", "name", "hook", "policy"]
         .map(|key| chain[key].as_str().unwrap_or_default());
-    let is_of_iptables = table == "filter" && ["INPUT", "FORWARD"].contains(&name);
-    if policy != "drop"
+    let is_of_iptables = table == "filter" && ["INPUT", "FORWARD", "OUTPUT"].contains(&name);
+    if hook.is_empty()
         || !["ip", "inet"].contains(&family)
         || is_of_iptables
         || table.starts_with("meros")
     {
+        return None;
+    }
+    // firewalld's own chains end in a rule that rejects, and it has advice of its own.
+    if table == "firewalld" || policy != "drop" && !ends_in_drop([family, table, name], JUMPS_MAX) {
         return None;
     }
     let from_all = |packets| (None, packets);
@@ -121,19 +127,44 @@ fn of_chain(chain: &Value, ports: &Ports) -> Option<String> {
             "drops the packets of containers",
             forwarded_packets().into_iter().map(from_all).collect(),
         ),
+        "output" => {
+            let to_hosts = (Some(ports.private_network.unwrap_or(PEER)), "ct state new".to_owned());
+            let to_containers =
+                forwarded_packets().into_iter().filter(|it| it.starts_with("oifname"));
+            (effect(ports), to_containers.map(from_all).chain([to_hosts]).collect())
+        }
         _ => return None,
     };
+    let peer = if hook == "output" { "daddr" } else { "saddr" };
     let rules = output_of("nft", &["list", "chain", family, table, name])?;
     let missing = packets.iter().filter(|(_, it)| !rules.contains(&format!("{it} accept")));
     // At the top, since many chains end in a rule that rejects.
     let commands = missing.map(|(source, packets)| {
-        let from = source.map(|it| format!(" ip saddr {it}")).unwrap_or_default();
+        let from = source.map(|it| format!(" ip {peer} {it}")).unwrap_or_default();
         format!("insert rule {family} {table} {name}{from} {packets} accept")
     });
     let script = joined(commands, "; ")?.replace('\'', r"'\''");
     Some(format!(
         "the chain {name} of the table {family} {table} {effect}: run `nft '{script}'`, and add the same to /etc/nftables.conf"
     ))
+}
+
+/// Whether a chain's last rule drops or rejects every packet, itself or after some `jumps`.
+fn ends_in_drop([family, table, name]: [&str; 3], jumps: usize) -> bool {
+    let listing =
+        output_of("nft", &["--json", "list", "chain", family, table, name]).unwrap_or_default();
+    let listing: Value = serde_json::from_str(&listing).unwrap_or_default();
+    let last =
+        listing["nftables"].as_array().and_then(|all| all.last()?["rule"]["expr"].as_array());
+    let Some((verdict, before)) = last.and_then(|it| it.split_last()) else { return false };
+    let is_any = |part: &Value, kinds: [&str; 2]| kinds.iter().any(|it| part.get(it).is_some());
+    let next = verdict["jump"]["target"]
+        .as_str()
+        .or(verdict["goto"]["target"].as_str())
+        .filter(|_| jumps > 0);
+    before.iter().all(|it| is_any(it, ["counter", "log"]))
+        && (is_any(verdict, ["drop", "reject"])
+            || next.is_some_and(|next| ends_in_drop([family, table, next], jumps - 1)))
 }
 
 fn effect(ports: &Ports) -> &'static str {
