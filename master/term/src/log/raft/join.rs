@@ -23,6 +23,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(15);
 /// Asks the masters to add this one as a learner, starting with the one at `through`. Returns once
 /// their leader has contacted this master.
 ///
+/// One that knows members has joined before, and doesn't ask: it may have been removed since.
+///
 /// # Errors
 /// The masters refuse it permanently.
 pub async fn join<M: StateMachine>(
@@ -32,6 +34,9 @@ pub async fn join<M: StateMachine>(
     through: &str,
     identities: &Identities,
 ) -> Result<(), String> {
+    if !node.membership().borrow().votes.is_empty() {
+        return Ok(());
+    }
     let mut status = node.status();
     let mut masters = through.split(',').cycle().map(str::to_owned);
     let mut asked = masters.next().unwrap_or_default();
