@@ -1,8 +1,10 @@
 //! What set-up asks of the masters, as the cluster's administrator. Each call is one attempt, and can be repeated.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use meros_access::api_token;
+use meros_api::hosts::{Hosts, Trouble};
 use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RecoveryKeyOrder};
 use meros_cli::{Api, Failure, join_token, upgrade};
 use meros_master::backup::RecoveryKey;
@@ -120,6 +122,18 @@ impl Admin {
         let summary: Value = self.api.get("/state-summary").await?;
         let mut frameworks = summary["frameworks"].as_array().into_iter().flatten();
         Ok(frameworks.any(|it| it["name"] == name && it["active"] == true))
+    }
+
+    /// Those on the server at `address` that the leader misses. Earlier releases name none.
+    pub(super) async fn silent_frameworks(&self, address: IpAddr) -> Vec<Role> {
+        let Hosts { attention, .. } =
+            self.api.get("/hosts?only=attention").await.unwrap_or_default();
+        let is_silent = |role: &Role| {
+            attention
+                .iter()
+                .any(|it| it.name == address.to_string() && it.state == Trouble::down(role.name()))
+        };
+        [Role::Marathon, Role::Batch].into_iter().filter(is_silent).collect()
     }
 
     /// Whether the agent is connected.

@@ -32,6 +32,8 @@ use super::supervisor::Supervisor;
 use super::{contexts, systemd, users};
 use crate::doctor;
 
+const AFTER_REMOVAL: &str = "A host that was removed joins again after `meros leave --force`";
+
 /// One run of either command.
 struct Start<'a> {
     /// `None` for `init`.
@@ -309,6 +311,14 @@ impl Start<'_> {
             (false, _) => None,
         };
         let others = Vec::from_iter(roles.iter().copied().filter(|it| *it != Role::Master));
+        // A process that hangs passes all checks of its own host.
+        if let Some(admin) = admin.as_ref().filter(|_| reports && roles.contains(&Role::Master)) {
+            let address = host::settings(Role::Master)?.master_address().ip();
+            for role in admin.silent_frameworks(address).await {
+                outln!("{role} is silent, and is restarted.");
+                Mark::Restart(role).set()?;
+            }
+        }
         for role in &others {
             self.start_beside_master(*role, admin.as_ref()).await?;
         }
@@ -370,9 +380,9 @@ impl Start<'_> {
                 }
                 masters => masters?,
             };
-            let own = masters
-                .at(address)
-                .ok_or_else(|| Failure::new(format!("no master has the address {address}")))?;
+            let own = masters.at(address).ok_or_else(|| {
+                Failure::new(format!("no master has the address {address}. {AFTER_REMOVAL}"))
+            })?;
             require(own.active && own.votes(), "it hasn't caught up with the others")?;
             if must_lead && !own.leads() {
                 admin.order("transfer", own).await?;

@@ -304,6 +304,8 @@ impl Process {
     async fn stop(&mut self) {
         self.next_start = None;
         self.signal(Signal::TERM);
+        // As systemd does, for a process that is stopped.
+        self.signal(Signal::CONT);
         if let Some(mut child) = self.child.take()
             && tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err()
         {

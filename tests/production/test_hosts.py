@@ -14,7 +14,9 @@ from test_setup import Hosts, eventually, meros, sleepers, tasks
 
 OPTIONS = f"--foreground {IMAGES}"
 NFTABLES = """nft 'table inet own {
-    chain in { type filter hook input priority 0; policy drop; iif lo accept; ct state established,related accept; reject; }
+    chain deny { counter reject; }
+    chain in { type filter hook input priority 0; iif lo accept; ct state established,related accept; jump deny; }
+    chain out { type filter hook output priority 0; oif lo accept; ct state established,related accept; counter drop; }
     chain through { type filter hook forward priority 0; policy drop; }
 }'"""
 IPTABLES = """iptables -P INPUT DROP; iptables -P FORWARD DROP; iptables -A INPUT -i lo -j ACCEPT
@@ -85,6 +87,10 @@ class Losses(WithDatabase):
             everything = "".join(meros(one, it) for it in ("hosts", "masters", "agents", "token list"))
             self.assertNotRegex(everything, "10.0.0.3")
             wait_for("the keeper's replacement", lambda: len(sleepers(one) + sleepers(two)) == 6)
+            three.switch_on()
+            wait_for("its own warning", lambda: "or this one was removed" in three.log(SETUP))
+            self.assertNotIn("10.0.0.3", meros(one, "masters") + meros(one, "token list"))
+            three.switch_off()
 
             self.start_database(one, two)
             self.let_lead(two)
@@ -132,7 +138,7 @@ class Losses(WithDatabase):
             wait_for("the warning", lambda: re.search(f"{two.address} +host +marathon down", meros(one, "status")), 90)
             self.assertEqual(re.findall("(?m) (up|degraded) ", meros(one, "hosts")), ["up", "degraded"])
             self.assertNotIn("batch down", meros(one, "status"))
-            kill(two, "marathon")
+            self.assertIn("marathon is silent", meros(two, "init"))
             eventually(one, f"[ $({MEROS} hosts | grep -c ' up ') = 2 ]")
 
     @long_test

@@ -83,11 +83,11 @@ impl Signs {
         }
         all.extend(self.absent_frameworks.iter().map(|AbsentFramework { address, name }| {
             let detail = format!(
-                "it hasn't reached the masters for {} s, and can't take over: `sudo meros init` there starts it, or says why \
+                "it hasn't reached the masters for {} s, and can't take over: `sudo meros init` there restarts it, or says why \
                  it fails",
                 ABSENCE.as_secs()
             );
-            trouble(address, &format!("{name} down"), detail)
+            trouble(address, &Trouble::down(name), detail)
         }));
         all
     }

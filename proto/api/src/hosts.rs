@@ -48,6 +48,13 @@ pub struct Trouble {
     pub detail: String,
 }
 
+impl Trouble {
+    /// The state of a server whose Marathon or batch framework is silent.
+    pub fn down(framework: &str) -> String {
+        format!("{framework} down")
+    }
+}
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

@@ -175,12 +175,12 @@ pub(crate) fn store(name: &str, context: Context, as_current: bool) -> Result<()
     all.write().map_err(|error| in_file(&error))
 }
 
-/// Gives the contexts that have one of `masters` a new `authority`, and takes the `removed` masters out of them.
-/// Masters are `HOST:PORT`. Returns the names of those contexts.
-pub fn replace_authority(
+/// Takes the `removed` addresses out of the contexts that name one of `masters`, and has those trust only `authority`
+/// if there is one. Returns the names of the contexts that have changed.
+pub fn follow_masters(
     masters: &[String],
     removed: &[String],
-    authority: &str,
+    authority: Option<&str>,
 ) -> Result<Vec<String>, Failure> {
     let (mut all, mut names) = (Contexts::read()?, Vec::new());
     let is_among = |address: &str, known: &[String]| {
@@ -191,8 +191,10 @@ pub fn replace_authority(
     };
     for (name, context) in all.contexts.iter_mut().filter(|it| it.1.certificates.is_some()) {
         let kept = Vec::from_iter(context.master.split(',').filter(|it| !is_among(it, removed)));
-        if kept.iter().any(|it| is_among(it, masters)) {
-            (context.master, context.certificates) = (kept.join(","), Some(authority.to_owned()));
+        let is_changed = authority.is_some() || kept.len() < context.master.split(',').count();
+        if is_changed && kept.iter().any(|it| is_among(it, masters)) {
+            context.master = kept.join(",");
+            context.certificates = authority.map(str::to_owned).or(context.certificates.take());
             names.push(name.clone());
         }
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::builder::BoolishValueParser;
 use meros_api::hosts::{Host, Hosts};
 use meros_api::masters::{Master, Masters};
-use meros_cli_objects::volume;
+use meros_cli_objects::{context, volume};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::{Agent, Agents, naming};
@@ -174,12 +174,17 @@ async fn remove(
         master.call(Method::DELETE, &format!("/objects/tokens/{token}?force=true"), None).await?;
         outln!("token {token} is revoked");
     }
+    let [removed, left] =
+        [&own, &others].map(|all| Vec::from_iter(all.iter().map(|it| it.address.clone())));
     if stolen {
-        let removed = Vec::from_iter(own.iter().map(|it| it.address.clone()));
         let done = theft::shut_out(&master, &known, &removed).await;
         return done.map_err(|it| {
             it.or_hint("the host is removed; `meros master renew-ca --stolen` does the rest")
         });
+    }
+    // A removed master that still runs would delay each command.
+    for name in context::follow_masters(&left, &removed, None)? {
+        outln!("context {} no longer names that master", escape(&name));
     }
     if !host.is_up() && host.roles.iter().any(|it| it == "gateway") {
         wait_until_unlisted(&master, &host).await;
@@ -189,7 +194,9 @@ async fn remove(
         escape(&host.name)
     );
     if host.is_up() && host.roles.iter().any(|it| it == "gateway") {
-        outln!("until then its gateway serves requests, and is listed");
+        outln!(
+            "until then its gateway is listed, but has no tunnel to apps: take its address out of DNS"
+        );
     }
     if host.tokens.iter().any(|it| it.starts_with("admin-")) {
         outln!("its context no longer works: `sudo meros init` on another server stores a new one");

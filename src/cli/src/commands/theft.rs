@@ -76,7 +76,7 @@ pub(super) async fn shut_out(
     };
     trust_authorities(authority.as_bytes()).map_err(Failure::new)?;
     outln!("the cluster has a new authority, and the hosts are getting its certificates");
-    for name in context::replace_authority(&addresses, removed, &authority)? {
+    for name in context::follow_masters(&addresses, removed, Some(&authority))? {
         outln!("context {} trusts only the new authority", escape(&name));
     }
     wait_until(master, |it| it.is_complete, "left the stolen authority").await?;
