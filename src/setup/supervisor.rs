@@ -252,7 +252,13 @@ impl Process {
                 let _ = done.send(());
             }
             // The old process ends by itself when the new one has its sockets, and otherwise with the supervisor.
-            Order::Reload if self.role == Role::Gateway && self.child.is_some() => self.spawn(),
+            Order::Reload if self.role == Role::Gateway && self.child.is_some() => {
+                // The runtime waits for a dropped child only when another one ends.
+                if let Some(mut old) = self.child.take() {
+                    tokio::spawn(async move { drop(old.wait().await) });
+                }
+                self.spawn();
+            }
             // A role without files to reload would end.
             Order::Reload if self.catches(Signal::HUP) => self.signal(Signal::HUP),
             Order::Reload => {}

@@ -26,6 +26,8 @@ class Footprints:
 
     def sample(self, host: Host) -> None:
         roles = host.children(SETUP)
+        # A gateway that was replaced may be ending.
+        roles.pop("", None)
         if "agent" in roles:
             roles["launcher"] = host.run("cat /var/lib/meros/agent/launcher.pid").split()[0]
         for role, pid in roles.items():
