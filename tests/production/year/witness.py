@@ -103,6 +103,9 @@ class Witness:
                 since = failing_since(client)
                 if since and time.monotonic() - since > OUTAGE_SECONDS and app not in self._outages:
                     text = status(self._world)
+                    # When months pass, the processes see their new clocks within a second of each other.
+                    if "clocks differ" in text and not self._stop.wait(3):
+                        text = status(self._world)
                     # It may have recovered while the command ran.
                     if failing_since(client) is not None:
                         self._outages[app] = since
