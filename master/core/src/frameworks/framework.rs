@@ -29,6 +29,8 @@ pub(crate) struct Framework {
     pub(crate) connection: Connection,
     /// The newest SUBSCRIBE attempt.
     pub(crate) subscribed_by: Option<Attempt>,
+    /// What that has sent, if its user or checkpointing was ignored.
+    pub(crate) ignored: Option<Box<FrameworkSpec>>,
     /// An agent has sent an update while it wasn't connected.
     pub(crate) has_missed_updates: bool,
     pub(crate) registered: Timestamp,
@@ -86,6 +88,7 @@ impl Framework {
             spec: Arc::new(spec),
             connection: Connection::Recovered,
             subscribed_by: None,
+            ignored: None,
             has_missed_updates: false,
             registered: now,
             reregistered: None,

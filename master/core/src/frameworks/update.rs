@@ -26,6 +26,10 @@ impl Master {
         let Some(known) = self.frameworks.all.get_mut(index) else {
             return Err(Refusal::FrameworkNotFound);
         };
+        // A scheduler doesn't learn what its SUBSCRIBE couldn't change, and could otherwise never change its roles.
+        if known.ignored.as_ref().is_some_and(|sent| fixed_field_changed(sent, &spec).is_none()) {
+            spec.keep_fixed_fields(&known.spec);
+        }
         if let Some(field) = fixed_field_changed(&known.spec, &spec) {
             let why = format!("Updating 'FrameworkInfo.{field}' is unsupported");
             return Err(invalid("FrameworkInfo update", why));

@@ -97,6 +97,27 @@ fn an_unsuppressed_role_is_revived() {
 }
 
 #[test]
+fn a_scheduler_whose_user_was_ignored_can_update_its_framework() {
+    let mut cluster = Cluster::new();
+    let (first, _) = cluster.subscribe(spec(&framework_info(&[]), &[]));
+    let user = cluster.view().frameworks[0].spec.user.clone();
+    let of = |user: &str, name: &str| {
+        let info = v1::FrameworkInfo {
+            user: Some(user.to_owned()),
+            name: Some(name.to_owned()),
+            ..framework_info(&[])
+        };
+        spec(&info, &[])
+    };
+    let (second, _) = cluster.resubscribe(&first.id, of("standby", "before"));
+    let (answer, _) = cluster.update_framework(&second, Ok(of("eve", "refused")));
+    assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
+    cluster.update_framework(&second, Ok(of("standby", "after")));
+    let now = cluster.view().frameworks[0].spec.clone();
+    assert_eq!((&*now.name, &now.user), ("after", &user));
+}
+
+#[test]
 fn updates_of_fixed_fields_are_refused() {
     let mut cluster = Cluster::new();
     let (scheduler, agent) = cluster.running(spec(&framework_info(&[]), &[]));
