@@ -192,6 +192,7 @@ pub fn of_app(app: &Value) -> Option<Problem> {
         state if is_troubled_app(state) => state,
         // Otherwise nobody would learn of it for over a minute, or for ten after a failover.
         _ if !absent.is_empty() => "silent",
+        "starting" if app["up"] == 0 && app["restarts"].as_u64() > Some(0) => "restarting",
         _ => return None,
     };
     let mut detail = format!("{} of {} up", app["up"], app["wanted"]);
@@ -204,9 +205,14 @@ pub fn of_app(app: &Value) -> Option<Problem> {
             detail += &format!(", nor do {} more", others.len());
         }
     }
+    if let Some(host) = app["lastTaskFailure"]["host"].as_str().filter(|_| state == "restarting") {
+        detail += &format!(", the last on {host}");
+    }
     let of_update = app["progress"]["failure"]["message"].as_str();
     let cause = match state {
-        "failed" | "failing" => of_update.or(app["lastTaskFailure"]["message"].as_str()),
+        "failed" | "failing" | "restarting" => {
+            of_update.or(app["lastTaskFailure"]["message"].as_str())
+        }
         _ => of_update.or(app["progress"]["waitsFor"].as_str()),
     };
     if let Some(cause) = cause {
@@ -250,6 +256,22 @@ fn text(value: &Value) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_app_that_starts_needs_attention_only_if_it_has_failed_and_nothing_serves() {
+        let detail = |up: u32, restarts: u32| {
+            let failure = serde_json::json!({"host": "b", "message": "The host was rebooted"});
+            let app = serde_json::json!({
+                "kind": "app", "state": "starting", "wanted": 2, "up": up, "restarts": restarts, "lastTaskFailure": failure
+            });
+            of_app(&app).map(|it| it.detail)
+        };
+        assert_eq!(
+            detail(0, 1).unwrap(),
+            "0 of 2 up, 1 restart, the last on b; The host was rebooted"
+        );
+        assert_eq!((detail(1, 1), detail(0, 0)), (None, None));
+    }
 
     #[test]
     fn a_dead_host_is_no_problem_of_the_other_hosts_networks() {
