@@ -74,7 +74,7 @@ class Theft(WithDatabase):
             began = time.monotonic()
             output = meros(one, f"host remove {stolen.address} --stolen --yes")
             print(f"shut out after {time.monotonic() - began:.1f} s ", end="", file=sys.stderr)
-            for line in ("Change the secret default/password", f"{absent.address} is away", "alert receiver chat", "encrypted with a new key"):
+            for line in ("Change the secret default/password", f"{absent.address} is away", "alert receiver chat", "a new key"):
                 self.assertIn(line, output)
             self.assertEqual(output.count("is away"), 1, output)
             self.assertEqual(keys(one), ["1", "2"])

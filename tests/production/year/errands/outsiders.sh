@@ -3,7 +3,7 @@ undo framework remove "$N" --yes
 undo backup destination remove "$N"
 # A framework of somebody else, which goes away without a word.
 info="{\"user\": \"nobody\", \"name\": \"$N\", \"failover_timeout\": 3600}"
-curl --silent --insecure --max-time 3 --header "Authorization: Bearer $TOKEN_admin" --location-trusted --output events \
+curl --silent --insecure --max-time 3 --header "Authorization: Bearer ${TOKEN_admin:?}" --location-trusted --output events \
     --json "{\"type\": \"SUBSCRIBE\", \"subscribe\": {\"framework_info\": $info}}" "https://$GATEWAY:5050/api/v1/scheduler" || true
 grep -q SUBSCRIBED events
 shows "$N" meros framework list
