@@ -193,9 +193,9 @@ class Scheduler:
     def suppress(self) -> None:
         """Leaves all resources to other frameworks."""
         self.call("SUPPRESS")
-        if held := [offer["id"] for offer in self._offers.values()]:
+        # An offer that arrives meanwhile must stay known: the master makes no other for its resources.
+        if held := [offer["id"] for name in list(self._offers) if (offer := self._offers.pop(name, None))]:
             self.call("DECLINE", {"offer_ids": held})
-        self._offers.clear()
 
     def call(self, kind: str, body: Json = None) -> None:
         """Makes a call, which has to be accepted."""
