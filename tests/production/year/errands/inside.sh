@@ -14,12 +14,12 @@ soon "page-$N" curl -sf 127.0.0.1:18000/page
 pkill --full "port-forward $app"
 soon "$N" meros top "$N"
 meros app update "$app" -- sh -c "while sleep 0.5; do echo tick-$N; done"
-first_line() { quietly "$@" | head -n 1 || true; }
-shows "tick-$N" first_line attach "$app"
+first_line() { quietly "${@:2}" | head -n 1 || true; }
+shows "tick-$N" first_line meros attach "$app"
 meros app remove "$app"
 as admin
 meros container launch "$AGENT" "$N" -- sh -c "while sleep 0.5; do echo tick-$N; done"
-shows "tick-$N" first_line container attach "$AGENT" "$N"
+shows "tick-$N" first_line meros container attach "$AGENT" "$N"
 shows "$N" meros container list
 shows "in-$N" meros container exec "$AGENT" "$N" -- echo "in-$N"
 meros container kill "$AGENT" "$N"
