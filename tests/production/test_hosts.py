@@ -138,7 +138,7 @@ class Losses(WithDatabase):
             wait_for("the warning", lambda: re.search(f"{two.address} +host +marathon down", meros(one, "status")), 90)
             self.assertEqual(re.findall("(?m) (up|degraded) ", meros(one, "hosts")), ["up", "degraded"])
             self.assertNotIn("batch down", meros(one, "status"))
-            self.assertIn("marathon is silent", meros(two, "init"))
+            self.assertIn("is silent, and is restarted", meros(two, "init"))
             eventually(one, f"[ $({MEROS} hosts | grep -c ' up ') = 2 ]")
 
     @long_test

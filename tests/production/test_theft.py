@@ -105,9 +105,9 @@ class Theft(WithDatabase):
             one = self.one
             self.init(one)
             one.run(f"echo hunter2 | {MEROS} secret create password -")
-            one.start("shut-out", f"env HOME=/root {MEROS} master renew-ca --stolen")
+            one.start("shut-out", f"{MEROS} master renew-ca --stolen")
             wait_for("the new authority", lambda: "trusts only the new authority" in one.log("shut-out"))
-            one.run("sync -f /root")
+            one.run("sync -f $HOME")
             reboot(one)
             wait_for("a new key", lambda: keys(one) == ["1", "2"])
             eventually(one, f"{MEROS} app run --name web --monitor 0s --secret password busybox sleep 99999")
