@@ -380,6 +380,10 @@ paths:
                         mtu: {type: integer}
                         members: {type: integer}
                         problems: {type: array, items: {type: string}}
+                        problemTunnels:
+                          description: For each problem, up to 64 tunnels of other hosts that it is about. Empty for agents before 0.4.0
+                          type: array
+                          items: {type: array, items: {type: string}}
                         shortage: {type: [string, 'null'], description: Why it has too few subnets}
                   members:
                     type: array

@@ -176,7 +176,7 @@ async fn hosts_learn_whom_their_members_may_reach_and_forget_a_removed_agent() {
     let condition = Some(Condition {
         problems: vec!["the port is blocked".into()],
         mtu: 1_420,
-        unusable: vec![],
+        ..Condition::default()
     });
     a.report(Report { subnets_wanted: 2, condition, ..Report::default() }).await;
     assert!(a.view.assignment().shortage.contains("no free subnet"));

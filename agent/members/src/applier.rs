@@ -221,6 +221,7 @@ impl Applier {
             if self.ledger.starts_over() || self.examined.elapsed() >= CONDITION_INTERVAL {
                 let mut condition = kernel.condition();
                 condition.problems.extend(self.problem.clone());
+                condition.problem_tunnels.resize_with(condition.problems.len(), Default::default);
                 if condition != self.condition || self.ledger.starts_over() {
                     report.condition = Some(condition.clone());
                 }

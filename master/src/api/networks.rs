@@ -98,6 +98,7 @@ pub(super) struct HostState {
     mtu: u32,
     members: usize,
     pub(super) problems: Vec<String>,
+    problem_tunnels: Vec<Vec<String>>,
     shortage: String,
 }
 
@@ -111,6 +112,9 @@ impl HostState {
             mtu: host.condition().mtu,
             members: host.members().len(),
             problems: host.condition().problems.clone(),
+            problem_tunnels: Vec::from_iter(
+                host.condition().problem_tunnels.iter().map(|it| it.addresses.clone()),
+            ),
             shortage: host.shortage().to_owned(),
         }
     }
@@ -150,6 +154,7 @@ impl Picture {
             mtu: host.mtu,
             members: host.members,
             problems: host.problems.clone(),
+            problem_tunnels: host.problem_tunnels.clone(),
             shortage: Some(&host.shortage).filter(|it| !it.is_empty()).cloned(),
         };
         let member = |(host, member): &(HostId, Arc<Member>)| shown::Member {

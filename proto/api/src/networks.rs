@@ -1,5 +1,7 @@
 //! `/networks` and `/networks/why`.
 
+use std::net::SocketAddrV4;
+
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -19,7 +21,7 @@ pub struct Networks {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Host {
     pub agent: String,
     pub address: Option<String>,
@@ -28,6 +30,8 @@ pub struct Host {
     pub mtu: u32,
     pub members: usize,
     pub problems: Vec<String>,
+    /// Read it with [`Host::problems_with_tunnels`].
+    pub problem_tunnels: Vec<Vec<String>>,
     pub shortage: Option<String>,
 }
 
@@ -102,6 +106,21 @@ impl Host {
     /// Its address, or else its agent's id.
     pub fn name(&self) -> &str {
         self.address.as_deref().and_then(|it| it.split(':').next()).unwrap_or(&self.agent)
+    }
+
+    /// What its agent has reported, each with the addresses of the other hosts' tunnels that it is about.
+    pub fn problems_with_tunnels(&self) -> impl Iterator<Item = (&str, Vec<&str>)> {
+        self.problems.iter().enumerate().map(|(at, problem)| {
+            let tunnels = match self.problem_tunnels.get(at) {
+                Some(listed) => listed.iter().map(String::as_str).collect(),
+                // Releases before 0.4.0 name them only in the sentence.
+                None => {
+                    let words = problem.split(' ').map(|it| it.trim_end_matches([',', '.', ':']));
+                    words.filter(|it| it.parse::<SocketAddrV4>().is_ok()).collect()
+                }
+            };
+            (problem.as_str(), tunnels)
+        })
     }
 
     /// Its lack of subnets, and what its agent has reported.

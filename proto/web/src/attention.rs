@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::Ipv4Addr;
 
 use meros_api::gateways::GatewayView;
 use meros_api::networks::{Host, Networks};
@@ -88,17 +88,13 @@ pub fn of_networks<'a>(
     networks: &'a Networks,
     agents: &BTreeMap<&str, (String, String)>,
 ) -> Vec<(&'a str, Problem)> {
-    let is_absent =
-        |state: &str| matches!(state, "silent" | "disconnected" | "reconnecting" | "unreachable");
     let absent = networks
         .hosts
         .iter()
         .filter(|it| agents.get(&*it.agent).is_some_and(|it| is_absent(&it.1)));
     let absent = BTreeSet::from_iter(absent.filter_map(|it| it.address.as_deref()));
-    let is_explained = |problem: &str| {
-        let named = Vec::from_iter(tunnels_in(problem));
-        !named.is_empty() && named.iter().all(|it| absent.contains(it))
-    };
+    let is_explained =
+        |tunnels: &[&str]| !tunnels.is_empty() && tunnels.iter().all(|it| absent.contains(it));
     let of_host = |host: &'a Host| {
         let (hostname, agent_state) = agents.get(&*host.agent).filter(|it| !is_absent(&it.1))?;
         let state = match (host.connected, &host.shortage) {
@@ -107,18 +103,18 @@ pub fn of_networks<'a>(
             (true, Some(_)) => "no subnet",
             (true, None) => "failing",
         };
-        let detail = Vec::from_iter(host.all_problems().filter(|it| !is_explained(it))).join("; ");
+        let explained = host.problems_with_tunnels().filter(|it| is_explained(&it.1));
+        let explained = Vec::from_iter(explained.map(|it| it.0));
+        let detail =
+            Vec::from_iter(host.all_problems().filter(|it| !explained.contains(it))).join("; ");
         (!detail.is_empty()).then(|| (&*host.agent, problem("network", hostname, state, detail)))
     };
     networks.hosts.iter().filter_map(of_host).collect()
 }
 
-/// The tunnels that a problem of a host's network names, by their addresses and ports.
-pub fn tunnels_in(problem: &str) -> impl Iterator<Item = &str> {
-    problem
-        .split(' ')
-        .map(|it| it.trim_end_matches([',', '.', ':']))
-        .filter(|it| it.parse::<SocketAddrV4>().is_ok())
+/// Whether the master hears nothing from an agent in this state.
+pub fn is_absent(state: &str) -> bool {
+    matches!(state, "silent" | "disconnected" | "reconnecting" | "unreachable")
 }
 
 /// Whether requests from gateways to apps have to go through tunnels.
@@ -285,14 +281,21 @@ mod tests {
         let hosts = vec![
             host("dead", 1, "10.0.0.2:51871"),
             host("blocked", 2, "10.0.0.1:51871, 10.0.0.3:51871"),
-            host("fine", 3, "10.0.0.1:51871"),
+            host("older", 3, "10.0.0.1:51871"),
+            Host {
+                problem_tunnels: vec![vec!["10.0.0.1:51871".to_owned()]],
+                ..host("fine", 4, "one host")
+            },
+            Host { problem_tunnels: vec![Vec::new()], ..host("leaking", 5, "10.0.0.1:51871") },
         ];
         let networks = Networks { hosts, ..Networks::default() };
-        for (state, expected) in
-            [("silent", &["blocked"][..]), ("active", &["dead", "blocked", "fine"])]
-        {
-            let states = [("dead", state), ("blocked", "active"), ("fine", "active")];
-            let agents = states.map(|(id, state)| (id, (id.to_owned(), state.to_owned()))).into();
+        for (state, expected) in [
+            ("silent", &["blocked", "leaking"][..]),
+            ("active", &["dead", "blocked", "older", "fine", "leaking"]),
+        ] {
+            let state_of = |id| if id == "dead" { state } else { "active" };
+            let ids = networks.hosts.iter().map(|it| &*it.agent);
+            let agents = ids.map(|id| (id, (id.to_owned(), state_of(id).to_owned()))).collect();
             assert_eq!(
                 Vec::from_iter(of_networks(&networks, &agents).into_iter().map(|it| it.0)),
                 expected

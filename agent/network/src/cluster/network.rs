@@ -269,15 +269,16 @@ impl ClusterNetwork {
     }
 
     pub fn condition(&self) -> Condition {
-        let mut problems = self.overlaps.problems.clone();
+        let mut all = Vec::from_iter(self.overlaps.problems.iter().cloned().map(problems::local));
         if let State::Installed(installed) = &self.state
             && !self.config.address.is_loopback()
         {
-            problems.extend(installed.problems(&self.probes, self.mtu));
-            problems.extend(problems::unencrypted(&self.probes.leaks()));
+            all.extend(installed.problems(&self.probes, self.mtu));
+            all.extend(problems::unencrypted(&self.probes.leaks()).map(problems::local));
         }
         let unusable = self.overlaps.unusable.iter().copied().map(prefix_of).collect();
-        Condition { problems, mtu: self.mtu, unusable }
+        let (problems, problem_tunnels) = all.into_iter().unzip();
+        Condition { problems, mtu: self.mtu, unusable, problem_tunnels }
     }
 
     /// The peers that answer no probe.
@@ -389,16 +390,16 @@ impl ClusterNetwork {
 }
 
 impl Installed {
-    fn problems(&self, probes: &Probes, mtu: u32) -> Vec<String> {
+    fn problems(&self, probes: &Probes, mtu: u32) -> Vec<problems::Problem> {
         let silent = match &self.tunnel {
             Ok(tunnel) => tunnel.wireguard().map_or(Ok(Vec::new()), |it| it.silent_peers()),
-            Err(problem) => return vec![problem.clone()],
+            Err(problem) => return vec![problems::local(problem.clone())],
         };
         let endpoints = LazyCell::new(|| self.paths.endpoints());
         let faults = probes.faults(|gateway| (*endpoints).get(&gateway).copied());
         match silent {
             Ok(silent) => problems::describe(silent.into_iter().collect(), &faults, mtu).collect(),
-            Err(error) => vec![format!("WireGuard doesn't answer: {error}.")],
+            Err(error) => vec![problems::local(format!("WireGuard doesn't answer: {error}."))],
         }
     }
 

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 
+use meros_networks::PROBLEM_TUNNELS_MAX;
+use meros_proto::networks::Tunnels;
+
 use super::probes::Fault;
 use super::records::Leaks;
 use super::tunnel::OVERHEAD_BYTES;
@@ -10,15 +13,23 @@ use super::tunnel::OVERHEAD_BYTES;
 const HOSTS_NAMED_MAX: usize = 5;
 const DOWN_OR_BLOCKED: &str = "The host or its agent is down, or a firewall blocks that UDP port.";
 
-/// One sentence for each cause. `mtu` is the tunnel's.
+/// A sentence, and the tunnels of other hosts that it is about.
+pub(super) type Problem = (String, Tunnels);
+
+/// A problem that is about no tunnel of another host.
+pub(super) fn local(sentence: String) -> Problem {
+    (sentence, Tunnels::default())
+}
+
+/// One for each cause. `mtu` is the tunnel's.
 pub(super) fn describe(
     without_handshake: BTreeSet<SocketAddrV4>,
     faults: &[(SocketAddrV4, Fault)],
     mtu: u32,
-) -> impl Iterator<Item = String> {
+) -> impl Iterator<Item = Problem> {
     let with = |fault| {
         let all = faults.iter().filter(|it| it.1 == fault && !without_handshake.contains(&it.0));
-        named(&all.map(|it| it.0).collect())
+        all.map(|it| it.0).collect()
     };
     let black_hole = |hosts| {
         format!(
@@ -28,14 +39,23 @@ pub(super) fn describe(
         )
     };
     let problems = [
-        named(&without_handshake).map(|hosts| {
+        about(&without_handshake, |hosts| {
             format!("There is no WireGuard handshake with {hosts}. {DOWN_OR_BLOCKED}")
         }),
-        with(Fault::Silent)
-            .map(|hosts| format!("The tunnel gets no answer from {hosts}. {DOWN_OR_BLOCKED}")),
-        with(Fault::BlackHole).map(black_hole),
+        about(&with(Fault::Silent), |hosts| {
+            format!("The tunnel gets no answer from {hosts}. {DOWN_OR_BLOCKED}")
+        }),
+        about(&with(Fault::BlackHole), black_hole),
     ];
     problems.into_iter().flatten()
+}
+
+fn about(
+    tunnels: &BTreeSet<SocketAddrV4>,
+    sentence: impl FnOnce(String) -> String,
+) -> Option<Problem> {
+    let addresses = tunnels.iter().take(PROBLEM_TUNNELS_MAX).map(ToString::to_string).collect();
+    Some((sentence(named(tunnels)?), Tunnels { addresses }))
 }
 
 /// It names no member, since users of all namespaces see it.

@@ -38,3 +38,6 @@ pub fn prefix_of(net: Ipv4Net) -> Prefix {
 pub fn overlap(one: Ipv4Net, other: Ipv4Net) -> bool {
     one.contains(&other) || other.contains(&one)
 }
+
+/// How many tunnels a problem of a host lists.
+pub const PROBLEM_TUNNELS_MAX: usize = 64;

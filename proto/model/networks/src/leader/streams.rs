@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::Ipv4Addr;
+use std::net::SocketAddrV4;
 
 use meros_proto::networks::{Condition, Report, Tunnel};
 
@@ -117,11 +118,18 @@ impl Leader {
             self.set_tunnel(id, tunnel);
         }
         let host = self.hosts.get_mut(id).expect("it has joined");
-        if let Some(Condition { problems, mtu, mut unusable }) = report.condition {
+        if let Some(Condition { problems, mtu, mut unusable, mut problem_tunnels }) =
+            report.condition
+        {
             let cut = |it: String| it.chars().take(PROBLEM_CHARS_MAX).collect();
             let problems = problems.into_iter().take(PROBLEMS_MAX).map(cut).collect();
             unusable.truncate(UNUSABLE_MAX);
-            host.condition = Condition { problems, mtu, unusable };
+            problem_tunnels.truncate(PROBLEMS_MAX);
+            for tunnels in &mut problem_tunnels {
+                tunnels.addresses.retain(|it| it.parse::<SocketAddrV4>().is_ok());
+                tunnels.addresses.truncate(crate::PROBLEM_TUNNELS_MAX);
+            }
+            host.condition = Condition { problems, mtu, unusable, problem_tunnels };
         }
         if report.reset || report.subnets_wanted > 0 {
             host.subnets_wanted = report.subnets_wanted as usize;

@@ -36,12 +36,11 @@ impl Hosts {
         let is_own = |host: &Host| host.members > 0 && agents.contains(&*host.agent);
         let own = self.0.hosts.iter().filter(|it| is_own(it));
         let tunnels = BTreeSet::from_iter(own.filter_map(|it| it.address.as_deref()));
-        let names_tunnel =
-            |problem: &str| attention::tunnels_in(problem).any(|it| tunnels.contains(it));
+        let has_own = |others: &[&str]| others.iter().any(|it| tunnels.contains(it));
         let mut lines = Vec::new();
         for host in &self.0.hosts {
-            let problems = host.problems.iter().filter(|it| is_own(host) || names_tunnel(it));
-            lines.extend(problems.map(|it| format!("network of {}: {it}", host.name())));
+            let problems = host.problems_with_tunnels().filter(|it| is_own(host) || has_own(&it.1));
+            lines.extend(problems.map(|(it, _)| format!("network of {}: {it}", host.name())));
         }
         lines
     }

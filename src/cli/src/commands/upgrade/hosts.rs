@@ -9,7 +9,7 @@ use meros_api::masters::{Master, Masters};
 use meros_api::upgrades::{Installation, PACKAGE_MEDIA_TYPE, PATH};
 use meros_cli_shared::client::api::Api;
 
-use meros_cli_shared::cluster::agents::{Agent, Agents, State};
+use meros_cli_shared::cluster::agents::{Agent, Agents};
 use meros_cli_shared::failure::Failure;
 use meros_sdk::http::{Method, StatusCode};
 
@@ -121,8 +121,7 @@ pub(super) async fn installation_of(agent: &Agent) -> Result<Option<Installation
 }
 
 pub(super) fn is_absent(agent: &Agent) -> bool {
-    let absent = [State::Disconnected, State::Silent, State::Reconnecting, State::Unreachable];
-    absent.contains(&agent.state())
+    meros_web::attention::is_absent(&agent.state().to_string())
 }
 
 pub(super) async fn release_of(api: &Api) -> String {
