@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use crate::cluster::{self, DEVICES};
 use crate::devices;
 use crate::order::{ALLOWED, FORWARDED};
-use crate::settings::{OfDevices, Wanted};
+use crate::settings::{FORWARDS, OfDevices, Wanted};
 use crate::table_guard::{Table, TableGuard};
 use crate::tools::run_nft;
 
@@ -38,14 +38,34 @@ const GUEST_BRIDGES: [&str; 8] =
 /// # Errors
 /// It is off, and can't be changed or guarded.
 pub fn keep_forwarding(table: &Table) -> io::Result<()> {
-    keep_forwarding_with(table, Vec::new())
+    keep_forwarding_with(table, Vec::new(), None)
 }
 
-/// The same with the settings of the table's devices.
-pub(crate) fn keep_forwarding_with(table: &Table, of_devices: OfDevices) -> io::Result<()> {
+/// The same with the settings of the table's devices. The `uplink` is kept forwarding only behind our table, since
+/// the host's own setting may be what keeps it from being a router.
+pub(crate) fn keep_forwarding_with(
+    table: &Table,
+    mut of_devices: OfDevices,
+    uplink: Option<String>,
+) -> io::Result<()> {
     turn_on()?;
+    if let Some(uplink) = uplink.filter(|_| noted().is_some()) {
+        of_devices.push((uplink, &[FORWARDS]));
+    }
     let restore_host = || if is_on(FORWARDING) { Ok(()) } else { turn_on() };
     table.settings.keep(Wanted { restore_host, of_devices })
+}
+
+/// Says what is wrong if the host's `uplink` passes nothing on to containers.
+pub(crate) fn problem_of_uplink(uplink: &str) -> Option<String> {
+    let is_off = fs::read(format!("{DEVICE_SETTINGS}/{uplink}/forwarding"))
+        .is_ok_and(|it| it.starts_with(b"0"));
+    is_off.then(|| {
+        format!(
+            "Forwarding is off on {uplink}, so containers get nothing that arrives there. \
+             Run `sysctl net/ipv4/conf/{uplink}/forwarding=1`, and correct /etc/sysctl.d."
+        )
+    })
 }
 
 /// Writes only if it is off, since the setting is read-only in many containers.

@@ -35,7 +35,7 @@ pub(crate) const FORWARDS: Setting = Setting("ipv4", "forwarding", 1);
 /// For ports on 127.0.0.1.
 pub(crate) const ROUTES_LOOPBACK: Setting = Setting("ipv4", "route_localnet", 1);
 
-/// How the names of devices begin, each with their settings.
+/// Names of devices, each with their settings. A `*` at the end stands for any rest.
 pub(crate) type OfDevices = Vec<(String, &'static [Setting])>;
 
 #[derive(Debug)]
@@ -134,7 +134,10 @@ fn set_devices(wanted: &OfDevices, only: Option<&BTreeSet<u32>>) -> io::Result<u
     let mut all = devices::all()?;
     all.retain(|(index, _)| only.is_none_or(|only| only.contains(index)));
     let set_device = |(_, name): &(u32, String)| {
-        let found = wanted.iter().find(|(start, _)| name.starts_with(start));
+        let found = wanted.iter().find(|(pattern, _)| match pattern.strip_suffix('*') {
+            Some(start) => name.starts_with(start),
+            None => name == pattern,
+        });
         found.map_or(Ok(0), |(_, settings)| set(name, settings))
     };
     all.iter().map(set_device).sum()

@@ -95,7 +95,11 @@ impl Nat {
         let nat = Self { table, skeleton, ports };
         nat.write()?;
         // The chain `guard` keeps containers from reaching the host's loopback.
-        keep_forwarding_with(&nat.table, vec![(bridge.to_owned(), &[FORWARDS, ROUTES_LOOPBACK])])?;
+        keep_forwarding_with(
+            &nat.table,
+            vec![(bridge.to_owned(), &[FORWARDS, ROUTES_LOOPBACK])],
+            None,
+        )?;
         Ok(nat)
     }
 

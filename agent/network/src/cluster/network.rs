@@ -26,7 +26,7 @@ use super::sweeper::Sweeper;
 use super::tunnel::{self, OVERHEAD_BYTES, Settings, Tunnel};
 use super::wireguard::{Key, find_wireguard};
 use super::{DEVICES, LINKS, TABLE, TUNNELS, links, problems, records, routing};
-use crate::forwarding::keep_forwarding_with;
+use crate::forwarding::{keep_forwarding_with, problem_of_uplink};
 use crate::netlink::{Link, Netlink};
 use crate::tools::Flows;
 use crate::{Opening, Table, conntrack, devices, for_containers, release_forwarding, run_nft};
@@ -163,9 +163,10 @@ impl ClusterNetwork {
         keep_forwarding_with(
             &self.table,
             vec![
-                (LINKS.to_owned(), routing::OF_LINK),
-                (TUNNELS.to_owned(), routing::of_tunnel(&layout)),
+                (format!("{LINKS}*"), routing::OF_LINK),
+                (format!("{TUNNELS}*"), routing::of_tunnel(&layout)),
             ],
+            self.uplink_name(),
         )?;
         conntrack::CLOSE_WAIT.raise();
 
@@ -273,6 +274,9 @@ impl ClusterNetwork {
         if let State::Installed(installed) = &self.state
             && !self.config.address.is_loopback()
         {
+            all.extend(
+                self.uplink_name().and_then(|it| problem_of_uplink(&it)).map(problems::local),
+            );
             all.extend(installed.problems(&self.probes, self.mtu));
             all.extend(problems::unencrypted(&self.probes.leaks()).map(problems::local));
         }
@@ -366,8 +370,11 @@ impl ClusterNetwork {
 
     /// The device with the host's address, unless that is loopback or behind NAT.
     fn uplink(&self) -> io::Result<Option<Link>> {
-        let name = devices::with_address(IpAddr::V4(self.config.address)).filter(|it| it != "lo");
-        name.map_or(Ok(None), |name| self.netlink.link(&name))
+        self.uplink_name().map_or(Ok(None), |name| self.netlink.link(&name))
+    }
+
+    fn uplink_name(&self) -> Option<String> {
+        devices::with_address(IpAddr::V4(self.config.address)).filter(|it| it != "lo")
     }
 
     /// The gateway goes last, so that it marks whatever is left.

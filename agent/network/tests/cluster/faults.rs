@@ -153,11 +153,12 @@ fn kernel_settings_are_restored_after_each_reset() {
     let (host, top) = (&lab.hosts[0].namespace, "cd /proc/sys/net");
     let read = format!(
         "{top}; grep -s . ipv4/ip_forward ipv6/conf/mrs*/disable_ipv6 || true
-        cd ipv4/conf; grep . mrs*/forwarding mrs*/rp_filter mrs*/src_valid_mark mrs*/route_localnet"
+        cd ipv4/conf; grep . eth0/forwarding mrs*/forwarding mrs*/rp_filter mrs*/src_valid_mark mrs*/route_localnet"
     );
     let intact = host.shell(&read);
     for reset in [
         "echo 0 > ipv4/ip_forward",
+        "echo 0 > ipv4/conf/eth0/forwarding",
         "echo 1 | tee ipv4/conf/*/rp_filter",
         "echo 2 | tee ipv4/conf/mrs*/rp_filter",
         "[ ! -d ipv6 ] || echo 0 > ipv6/conf/all/disable_ipv6",
@@ -167,6 +168,20 @@ fn kernel_settings_are_restored_after_each_reset() {
         until(reset, || host.shell(&read) == intact);
         check([far, OUTSIDE[0]].map(|it| lab.clients(member, it, 80)).iter().flatten(), []);
     }
+}
+
+#[test]
+fn an_uplink_that_does_not_forward_is_reported_on_a_host_that_had_forwarding_on() {
+    let Some(mut lab) = Lab::new() else { return };
+    let setting =
+        "echo 1 > /proc/sys/net/ipv4/ip_forward; echo 0 > /proc/sys/net/ipv4/conf/eth0/forwarding";
+    lab.hosts[0].namespace.shell(setting);
+    lab.add(at(0, 2), "red");
+    lab.publish();
+    let problems = lab.hosts[0].problems();
+    lab.hosts[0].namespace.shell(problems.split('`').nth(1).expect(&problems));
+    assert!(!lab.hosts[0].problems().contains("Forwarding"));
+    check(&lab.clients(at(0, 2), OUTSIDE[0], 80), []);
 }
 
 #[test]
