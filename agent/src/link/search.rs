@@ -8,6 +8,7 @@ use meros_agent_base::mailbox::Mailbox;
 use meros_proto::phrase::CERTIFICATE_REVOKED;
 use meros_runtime::follow::{MasterStream, Pauses};
 use meros_runtime::tls::identity::Identities;
+use meros_runtime::tls::membership::Membership;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -80,7 +81,9 @@ impl MasterStream<Mailbox, Failure, Backoff> for Search<'_> {
                 pauses.start_over();
             }
             Failure::Refused { .. } => pauses.go_slowly(),
-            Failure::NotRegistered { .. } => {}
+            Failure::NotRegistered { .. } => {
+                self.link.dialling.membership.iter().for_each(Membership::note_failed_registration);
+            }
         }
         Err(failure)
     }

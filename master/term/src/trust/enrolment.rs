@@ -141,7 +141,9 @@ impl Enrolment for EnrolmentService {
         let party = Party::parse(&party).ok_or_else(|| refuse(BadToken::Invalid))?;
         let PublicKey { point, mut names } = checked(key)?;
         let former = self.former_certificate(&trust, party, &point, &proof)?;
-        if let Err(why) = join_tokens::check(&trust, party, &secret, now) {
+        let token_check = join_tokens::check(&trust, party, &secret, now);
+        let has_token = token_check.is_ok();
+        if let Err(why) = token_check {
             // A master signs its own certificates, so only a thief of its old key would ask here.
             let former = former.as_ref().filter(|_| is_local && party != Party::Master);
             let former = former.ok_or_else(|| refuse(why))?;
@@ -167,7 +169,9 @@ impl Enrolment for EnrolmentService {
             _ => names.retain(|name| certificate::is_server_name(name)),
         }
         let certified = self.certify(&trust, party, &point, &names)?;
-        info!(?peer, party = party.as_str(), "a host joined");
+        if has_token {
+            info!(?peer, party = party.as_str(), "a host joined");
+        }
         Ok(Response::new(Enrolled { is_known, ..certified }))
     }
 

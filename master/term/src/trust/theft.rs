@@ -6,7 +6,7 @@
 //! | member | way |
 //! | --- | --- |
 //! | a master | signs its own, with the key from the replicated log. The stolen master must have been removed before |
-//! | an agent | gets a [token](token_for_agents) over the link on which it had registered with its recorded certificate |
+//! | an agent | gets a [token](token_for_agents) over the link on which it had registered with its recorded certificate. One that has no link asks the master on its own host |
 //! | Marathon, the batch framework, a gateway | asks the master on its own host |
 //!
 //! After [`LEAVING_TIME`] the leader ends all trust in the old authority (`proto/runtime/src/tls/shut_out.rs`). A

@@ -18,6 +18,8 @@ use crate::backoff::Backoff;
 const RETRY_DELAY: Duration = Duration::from_secs(3_600);
 /// The pauses while the role can do nothing, because its certificate isn't valid.
 const LAPSED_PAUSES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
+/// Well below the time in which the masters leave a stolen authority.
+const ASKING_PAUSE: Duration = Duration::from_secs(4);
 /// How long a master may lag behind the others.
 const LAG_MAX: Duration = Duration::from_secs(10);
 
@@ -44,6 +46,8 @@ struct Inner {
     names: Mutex<Vec<String>>,
     /// Notified when a master hasn't put an agent's id into its certificate.
     unnamed: Notify,
+    /// Notified when an agent couldn't register.
+    unregistered: Notify,
 }
 
 impl Membership {
@@ -73,6 +77,7 @@ impl Membership {
             identity: watch::Sender::new(identity.map(Arc::new)),
             names: Mutex::new(names),
             unnamed: Notify::new(),
+            unregistered: Notify::new(),
         }));
         // `keep` replaces a lapsed one.
         if lacks_names
@@ -102,6 +107,12 @@ impl Membership {
             info!(why, "the master didn't put the agent's id into its certificate");
             self.0.unnamed.notify_one();
         }
+    }
+
+    /// Has [`Membership::keep`] ask a master on this host whether the authority is another one now. After a theft, the
+    /// masters end an agent's new connections, and with them its only other way to a certificate.
+    pub fn note_failed_registration(&self) {
+        self.0.unregistered.notify_one();
     }
 
     /// Replaces the certificate by one for the join token.
@@ -136,8 +147,18 @@ impl Membership {
                 }
             }
         };
+        let asking = async {
+            loop {
+                self.0.unregistered.notified().await;
+                if let Err(why) = self.follow_master_beside(&masters()).await {
+                    debug!(why, "no certificate of a new authority");
+                }
+                sleep(ASKING_PAUSE).await;
+            }
+        };
         tokio::select! {
             () = naming => {}
+            () = asking => {}
             () = self.keep_renewing(&masters, authority) => {}
         }
     }
@@ -209,9 +230,16 @@ impl Membership {
             Err(why) => why,
         };
         // A master ends the request if the authority was stolen.
-        match enrol::enrol_beside_master(identity, &names, &[master.to_owned()]).await {
-            Ok(next) if next.digest() != identity.digest() => self.replace(next),
-            _ => Err(why),
+        self.follow_master_beside(&[master.to_owned()]).await.map_err(|_| why)
+    }
+
+    /// Takes a certificate from one of `masters` on this host, if that has another authority.
+    async fn follow_master_beside(&self, masters: &[String]) -> Result<(), String> {
+        let identity = self.identity().ok_or("it has no certificate")?;
+        let names = owned_names(&identity, &self.0.names.lock().await);
+        match enrol::enrol_beside_master(&identity, &names, masters).await? {
+            next if next.digest() != identity.digest() => self.replace(next),
+            _ => Err("the authority is the same".to_owned()),
         }
     }
 
