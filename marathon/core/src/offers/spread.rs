@@ -167,13 +167,15 @@ impl Marathon {
                 continue;
             };
             until = returning.map_or(until, |recovery| until.max(recovery.until));
-            if is_idle(&self.instances, &self.placer.rooms, &candidate.spec.role, id) {
-                until = until.max(now.mono + IDLE_AGENT_WAIT);
-            }
             agents.push((id, rank, finding));
         }
         let mut survey = Survey::new(until);
-        agents.into_iter().for_each(|(id, rank, finding)| survey.add(id.clone(), rank, finding));
+        for (id, rank, finding) in agents {
+            survey.add(id.clone(), rank, finding);
+            if is_idle(&self.instances, &self.placer.rooms, &candidate.spec.role, id) {
+                survey.wait_longer_for(id.clone(), now.mono + IDLE_AGENT_WAIT);
+            }
+        }
         survey
     }
 

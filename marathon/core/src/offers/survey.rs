@@ -5,7 +5,7 @@
 //! If offers were passed over for them, all are requested again: a new *pass* begins. Each pass
 //! places an instance or removes an agent, so a survey ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meros_proto::ids::AgentId;
@@ -52,6 +52,9 @@ pub(super) struct Survey {
     findings: [usize; 3],
     /// The end of the pass.
     until: Mono,
+    /// The agents for whose first offer the pass goes on until `patient_until`.
+    slow: BTreeSet<AgentId>,
+    patient_until: Mono,
     has_passed_over: bool,
     has_requested: bool,
 }
@@ -63,6 +66,8 @@ impl Survey {
             ranks: BTreeMap::new(),
             findings: [0; 3],
             until,
+            slow: BTreeSet::new(),
+            patient_until: until,
             has_passed_over: false,
             has_requested: false,
         }
@@ -80,8 +85,15 @@ impl Survey {
         self.findings[finding as usize] += 1;
     }
 
-    /// Like [`Survey::add`], for an agent that is still in the survey.
+    /// Extends the pass `until` then, but only for as long as `agent` hasn't been on offer.
+    pub(super) fn wait_longer_for(&mut self, agent: AgentId, until: Mono) {
+        self.slow.insert(agent);
+        self.patient_until = self.patient_until.max(until);
+    }
+
+    /// Like [`Survey::add`], for an agent that is still in the survey and was on offer.
     pub(super) fn update(&mut self, agent: &AgentId, rank: Rank, finding: Finding) {
+        self.slow.remove(agent);
         if self.agents.get(agent).is_some_and(|known| *known != (rank, finding)) {
             self.add(agent.clone(), rank, finding);
         }
@@ -89,6 +101,7 @@ impl Survey {
 
     pub(super) fn remove(&mut self, agent: &AgentId) {
         let Some((rank, finding)) = self.agents.remove(agent) else { return };
+        self.slow.remove(agent);
         self.findings[finding as usize] -= 1;
         if let Some(count @ 2..) = self.ranks.remove(&rank) {
             self.ranks.insert(rank, count - 1);
@@ -115,12 +128,13 @@ impl Survey {
             let rest = if too_small == 0 { Duration::ZERO } else { SECOND_OFFER_WAIT };
             self.until = self.until.min(now + rest);
         }
-        if now < self.until {
+        let until = if self.slow.is_empty() { self.until } else { self.patient_until };
+        if now < until {
             // The awaited agents may have been refused before the survey began.
             let requests = self.has_passed_over && awaited > 0 && !self.has_requested;
             self.has_requested |= requests;
             let step = if requests { Step::Request } else { Step::Wait };
-            return (step(self.until), Vec::new());
+            return (step(until), Vec::new());
         }
         let last = std::mem::replace(self, Self { has_requested: true, ..Self::new(now + wait) });
         let mut silent = Vec::new();

@@ -116,7 +116,7 @@ fn an_agent_whose_offer_is_too_small_has_a_moment_to_offer_more() {
         (all_that_is_free, 100, [2, 2]),
         (all_that_is_free, 300, [4, 0]),
         (freed_by_a_task, 1_400, [2, 2]),
-        (freed_by_a_task, 6_000, [4, 0]),
+        (freed_by_a_task, 2_000, [4, 0]),
     ] {
         let mut world = World::with_feed(1, 2);
         world.master.leave(1, offered);
