@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -148,7 +148,7 @@ struct Refusals {
 
 impl AuditLog {
     pub(crate) fn open(file: PathBuf, bytes_max: Option<u64>) -> io::Result<Arc<Self>> {
-        open(&file)?;
+        end_last_line(&file, open(&file)?);
         Ok(Arc::new(Self {
             file: Mutex::new(file),
             bytes_max,
@@ -321,6 +321,18 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
 }
 
+/// A power cut can leave half a line, or zero bytes, to which the next line would be joined.
+fn end_last_line(path: &Path, mut file: File) {
+    let last_byte = || {
+        let (mut byte, at) = ([0], file.metadata().ok()?.len().checked_sub(1)?);
+        File::open(path).ok()?.read_exact_at(&mut byte, at).ok().map(|()| byte[0])
+    };
+    if last_byte().is_some_and(|it| it != b'\n') {
+        // A full disk is reported with the first line.
+        let _ = file.write_all(b"\n");
+    }
+}
+
 fn cut(text: &str, bytes_max: usize) -> String {
     match text.len() > bytes_max {
         true => format!("{}…", &text[..text.floor_char_boundary(bytes_max)]),
@@ -349,6 +361,16 @@ mod tests {
         (1..=5).for_each(|number| log.write(&number));
         let read = |name| fs::read_to_string(folder.path().join(name)).expect("it is there");
         assert_eq!(["audit.log.1", "audit.log"].map(read), ["3\n4\n", "5\n"]);
+    }
+
+    #[test]
+    fn the_first_line_after_a_power_cut_is_one_of_its_own() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, "1\n\0\0").expect("it is writable");
+        for number in [2, 3] {
+            AuditLog::open(file.path().to_owned(), None).expect("it is writable").write(&number);
+        }
+        assert_eq!(fs::read_to_string(&file).expect("it is there"), "1\n\0\0\n2\n3\n");
     }
 
     #[tokio::test(start_paused = true)]
