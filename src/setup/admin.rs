@@ -124,6 +124,21 @@ impl Admin {
         Ok(frameworks.any(|it| it["name"] == name && it["active"] == true))
     }
 
+    /// The user of the tasks that name none, if a framework with this name and principal is registered.
+    pub(super) async fn user_of_framework(
+        &self,
+        name: &str,
+        principal: &str,
+    ) -> Result<Option<String>, Failure> {
+        let answer: Value =
+            self.api.post("/api/v1", Some(&json!({"type": "GET_FRAMEWORKS"}))).await?;
+        let all = answer["get_frameworks"]["frameworks"].as_array().into_iter().flatten();
+        let found = all
+            .map(|it| &it["framework_info"])
+            .find(|it| it["name"] == name && it["principal"] == principal);
+        Ok(found.and_then(|it| it["user"].as_str()).map(str::to_owned))
+    }
+
     /// Those on the server at `address` that the leader misses. Earlier releases name none.
     pub(super) async fn silent_frameworks(&self, address: IpAddr) -> Vec<Role> {
         let Hosts { attention, .. } =

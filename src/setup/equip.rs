@@ -46,6 +46,11 @@ pub(super) async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
         return Ok(());
     }
     let (file, settings) = (host::token_file(role.name()), host::settings(role)?);
+    let principal = settings.get("MESOS_AUTHENTICATION_PRINCIPAL").unwrap_or(role.name());
+    if !file.exists() {
+        let name = settings.get("FRAMEWORK_NAME").unwrap_or(role.name());
+        adopt_task_user(role, admin.user_of_framework(name, principal).await?)?;
+    }
     let (name, present) =
         (token_name(role.name(), own_address(&settings)?), admin.name_of_token(&file).await?);
     let is_outdated =
@@ -54,13 +59,21 @@ pub(super) async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
         fs::copy(&file, former_token_file(role)).map_err(at(&file))?;
     }
     if present.is_none() || is_outdated {
-        let principal = settings.get("MESOS_AUTHENTICATION_PRINCIPAL").unwrap_or(role.name());
         let token = admin.create_token(&name, principal, "system-framework").await?;
         Mark::Restart(role).set()?;
         host::write(&file, &(token + "\n"), 0o600)?;
     }
     users::give_tree(&file, &users::service_user()?).map_err(at(&file))?;
     host::change(role, |own| own.set("MESOS_AUTHENTICATION_SECRET_FILE", file.display()))
+}
+
+/// A converted cluster has kept the user of its tasks, who must not depend on which server leads.
+fn adopt_task_user(role: Role, in_cluster: Option<String>) -> Result<(), Failure> {
+    let has_default = host::own_settings(role)?.get("MESOS_USER") == Some(users::TASK_USER);
+    match in_cluster.filter(|it| has_default && !it.is_empty() && it != users::SERVICE_USER) {
+        Some(user) => host::change(role, |own| own.set("MESOS_USER", &user)),
+        None => Ok(()),
+    }
 }
 
 /// Revokes the tokens that are named for an address that the host has left, once its frameworks run with new ones.

@@ -231,7 +231,7 @@ class Setup(Hosts):
             one.stop("marathon")
             one.stop("master")
             one.start(SETUP, f"{MEROS} init --foreground")
-            for_agents, _ = join_tokens(wait_until_ready(one))
+            for_agents, for_servers = join_tokens(wait_until_ready(one))
             two.stop("agent")
             two.start(SETUP, f"{MEROS} join {for_agents} --foreground")
             wait_until_ready(two)
@@ -246,6 +246,12 @@ class Setup(Hosts):
             meros(one, "app scale plain 2")
             self.assertLess(before, {*tasks(one, "plain"), *tasks(one, "custom")})
             self.assertLess(set(running), set(sleepers(two)))
+
+            self.three.start(SETUP, f"{MEROS} join {for_servers} --foreground --no-agent --no-gateway")
+            wait_until_ready(self.three)
+            users = [host.run("grep -rh ^MEROS_MESOS_USER= /etc/meros/*/marathon.env") for host in (one, self.three)]
+            self.assertEqual(users[0], users[1])
+            self.assertNotIn("meros-task", users[0])
 
     # The quick test of a conversion is the one above.
     @long_test
