@@ -104,7 +104,7 @@ fn of_chain(chain: &Value, ports: &Ports) -> Option<String> {
     let [family, table, name, hook, policy] = ["family", "table", "name", "hook", "policy"]
         .map(|key| chain[key].as_str().unwrap_or_default());
     let is_of_iptables = table == "filter" && ["INPUT", "FORWARD", "OUTPUT"].contains(&name);
-    if hook.is_empty()
+    if !["input", "forward", "output"].contains(&hook)
         || !["ip", "inet"].contains(&family)
         || is_of_iptables
         || table.starts_with("meros")

@@ -47,7 +47,8 @@ fn named() -> Option<IpAddr> {
 pub(super) fn private_network() -> Option<&'static str> {
     let is_outward = |it: &IpAddr| it.is_ipv4() && !it.is_loopback();
     let routed = || Some(route_address(&[])).filter(is_outward);
-    let first = || addresses().map(|it| it.1).find(is_outward);
+    let is_ours = |device: &str| device.starts_with("meros") || device.starts_with("mrs");
+    let first = || addresses().filter(|it| !is_ours(&it.0)).map(|it| it.1).find(is_outward);
     let IpAddr::V4(address) = known().or_else(routed).or_else(first)? else { return None };
     match address.octets() {
         [10, ..] => Some("10.0.0.0/8"),

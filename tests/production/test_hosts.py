@@ -16,6 +16,7 @@ OPTIONS = f"--foreground {IMAGES}"
 NFTABLES = """nft 'table inet own {
     chain deny { counter reject; }
     chain in { type filter hook input priority 0; iif lo accept; ct state established,related accept; jump deny; }
+    chain early { type filter hook input priority -10; policy drop; iif lo accept; ct state established,related accept; }
     chain out { type filter hook output priority 0; oif lo accept; ct state established,related accept; counter drop; }
     chain through { type filter hook forward priority 0; policy drop; }
 }'"""

@@ -113,7 +113,8 @@ impl Site {
             };
             assert!(!connects(Duration::from_millis(700)));
             let advice = run(&doctor);
-            run(advice.split('`').nth(1).expect(&advice));
+            let command = advice.split('`').nth(1).expect(&advice);
+            run(&command.replace("PEER", &self.lan.strangers[0].address.to_string()));
             assert!(connects(Duration::from_secs(30)), "{advice}");
             let afterwards = run(&doctor);
             assert!(afterwards.starts_with("ok"), "{afterwards}");
