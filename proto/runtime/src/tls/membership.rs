@@ -150,8 +150,9 @@ impl Membership {
         let asking = async {
             loop {
                 self.0.unregistered.notified().await;
-                if let Err(why) = self.follow_master_beside(&masters()).await {
-                    debug!(why, "no certificate of a new authority");
+                match self.follow_master_beside(&masters()).await {
+                    Ok(()) => self.0.unnamed.notify_one(),
+                    Err(why) => debug!(why, "no certificate of a new authority"),
                 }
                 sleep(ASKING_PAUSE).await;
             }
