@@ -25,7 +25,6 @@ use tokio::sync::Semaphore;
 use warp::reply::Response;
 
 use super::attention::{Finding, Survey};
-use super::host_signs::Signs;
 use super::legacy::View;
 use super::remote::{Asker, Remote};
 use super::views::ViewRequest;
@@ -81,62 +80,60 @@ pub(super) async fn answer(api: Arc<Api>, request: Request) -> Result<Response, 
     else {
         return Err(busy());
     };
-    let cluster =
-        if sees_cluster { Some(Cluster::read(&api, &request, &snapshot).await?) } else { None };
+    // Only those who may read the leader's own metrics see the hosts.
+    let of_leader = if sees_cluster { Some(leaders_metrics(&api, &request).await?) } else { None };
     let runtime = Handle::current();
     let rendering = run_at_low_priority(move || {
         let (_permit, mut samples) = (permit, Samples::default());
         samples.add(COMPLETE, &[], flag(remote.failures().next().is_none()));
         remote.apps.iter().for_each(|app| add_app(&mut samples, &api, app));
         remote.jobs.iter().for_each(|job| add_job(&mut samples, &api, job));
-        let findings = Survey::new(&api, &snapshot, &remote, &runtime).seen_by(&request.caller);
-        add_problems(&mut samples, &findings);
-        let hosts = cluster.as_ref().map(|it| it.add_hosts(&mut samples, &snapshot));
-        let hosts = hosts.unwrap_or_default();
+        let survey = Survey::new(&api, &snapshot, &remote, &runtime);
+        add_problems(&mut samples, &survey.seen_by(&request.caller));
+        let hosts = match of_leader {
+            Some(_) => add_hosts(
+                &mut samples,
+                &hosts::list(&api, &request, &snapshot, &survey.signs)?,
+                &snapshot,
+            ),
+            None => HashMap::new(),
+        };
         api.usage.add_metrics(&mut samples, &Rights::new(&api.guard, &request.caller), &hosts);
-        [samples.into_text().as_bytes(), cluster.as_ref().map_or(&[], |it| &it.of_leader)].concat()
+        Ok::<_, Rejection>(
+            [samples.into_text().into_bytes(), of_leader.unwrap_or_default()].concat(),
+        )
     });
-    Ok(respond::body(MEDIA_TYPE, rendering.await.ok_or_else(busy)?.into()))
+    Ok(respond::body(MEDIA_TYPE, rendering.await.ok_or_else(busy)??.into()))
 }
 
-/// What only those see who may read the leader's own metrics.
-struct Cluster {
-    hosts: Vec<Host>,
-    of_leader: Vec<u8>,
+async fn leaders_metrics(api: &Api, request: &Request) -> Result<Vec<u8>, Rejection> {
+    let viewer = Caller { peer: None, ..request.caller.clone() };
+    let rendered = api.views.render(ViewRequest { view: View::Metrics, viewer, gzip: false }).await;
+    Ok(rendered.map_err(|_| busy())?.bytes().to_vec())
 }
 
-impl Cluster {
-    async fn read(api: &Api, request: &Request, snapshot: &Snapshot) -> Result<Self, Rejection> {
-        let hosts = hosts::list(api, request, snapshot, &Signs::read(api, snapshot).await)?;
-        let viewer = Caller { peer: None, ..request.caller.clone() };
-        let rendered =
-            api.views.render(ViewRequest { view: View::Metrics, viewer, gzip: false }).await;
-        Ok(Self { hosts, of_leader: rendered.map_err(|_| busy())?.bytes().to_vec() })
+/// Returns the names of the hosts by their agents' ids.
+fn add_hosts<'a>(
+    samples: &mut Samples,
+    hosts: &[Host],
+    snapshot: &'a Snapshot,
+) -> HashMap<&'a str, &'a str> {
+    for host in hosts {
+        let labels = &[("host", &*host.name), ("address", &host.address)];
+        samples.add(HOST_UP, labels, flag(host.is_up()));
+        samples.add(CERTIFICATE, labels, seconds(host.certificate_expires.as_deref()));
+        samples.add(SKEW, labels, host.clock_skew_seconds.map(|it| it as f64));
     }
-
-    /// Returns the names of the hosts by their agents' ids.
-    fn add_hosts<'a>(
-        &self,
-        samples: &mut Samples,
-        snapshot: &'a Snapshot,
-    ) -> HashMap<&'a str, &'a str> {
-        for host in &self.hosts {
-            let labels = &[("host", &*host.name), ("address", &host.address)];
-            samples.add(HOST_UP, labels, flag(host.is_up()));
-            samples.add(CERTIFICATE, labels, seconds(host.certificate_expires.as_deref()));
-            samples.add(SKEW, labels, host.clock_skew_seconds.map(|it| it as f64));
-        }
-        for agent in &snapshot.agents {
-            let (labels, total) = (
-                &[("host", &*agent.spec.hostname), ("agent", agent.id.as_str())],
-                &agent.spec.resources,
-            );
-            samples.add(HOST_CPUS, labels, total.cpus().as_f64());
-            samples.add(HOST_MEMORY, labels, total.mem().as_f64() * f64::from(1 << 20));
-            samples.add(DISK_FULL, labels, flag(agent.spec.disk_full));
-        }
-        snapshot.agents.iter().map(|it| (it.id.as_str(), &*it.spec.hostname)).collect()
+    for agent in &snapshot.agents {
+        let (labels, total) = (
+            &[("host", &*agent.spec.hostname), ("agent", agent.id.as_str())],
+            &agent.spec.resources,
+        );
+        samples.add(HOST_CPUS, labels, total.cpus().as_f64());
+        samples.add(HOST_MEMORY, labels, total.mem().as_f64() * f64::from(1 << 20));
+        samples.add(DISK_FULL, labels, flag(agent.spec.disk_full));
     }
+    snapshot.agents.iter().map(|it| (it.id.as_str(), &*it.spec.hostname)).collect()
 }
 
 /// The details and the progress are left out: each change of a label would begin another series.

@@ -127,8 +127,7 @@ impl Master {
         let Some(framework) = self.frameworks.all.get_mut(index) else { return (index, true) };
         framework.subscribed_by = attempt;
         let again = framework.connection != Connection::Recovered;
-        let differs = again
-            && (&spec.user, spec.checkpoint) != (&framework.spec.user, framework.spec.checkpoint);
+        let differs = again && super::update::fixed_field_changed(&framework.spec, &spec).is_some();
         framework.ignored = differs.then(|| Box::new(spec.clone()));
         if again {
             spec.keep_fixed_fields(&framework.spec);

@@ -61,7 +61,10 @@ impl Master {
 }
 
 /// The first changed field that can't be updated.
-fn fixed_field_changed(before: &FrameworkSpec, after: &FrameworkSpec) -> Option<&'static str> {
+pub(super) fn fixed_field_changed(
+    before: &FrameworkSpec,
+    after: &FrameworkSpec,
+) -> Option<&'static str> {
     [
         ("principal", before.principal != after.principal),
         ("user", before.user != after.user),

@@ -32,6 +32,7 @@ pub(in crate::api) struct Survey<'a> {
     api: &'a Api,
     snapshot: &'a Snapshot,
     networks: Networks,
+    pub(in crate::api) signs: Signs,
     of_hosts: Vec<Finding>,
     of_agents: Vec<Finding>,
     of_plugins: Vec<Finding>,
@@ -87,6 +88,7 @@ impl<'a> Survey<'a> {
                 .collect(),
             of_objects: api.objects.read(|it| OfObjects::new(&it.table, snapshot.taken)),
             networks,
+            signs,
         }
     }
 
