@@ -57,9 +57,12 @@ fn of_firewalld(ports: &Ports) -> Option<String> {
             }
         })
     });
-    let command =
-        format!("firewall-cmd --permanent {} && firewall-cmd --reload", joined(options, " ")?);
-    Some(format!("firewalld {}: run `{command}`", effect(ports)))
+    // One call takes only one kind of option.
+    let kinds: (Vec<_>, Vec<_>) = options.partition(|it| it.starts_with("--add-port"));
+    let calls = <[_; 2]>::from(kinds).into_iter().filter(|it| !it.is_empty());
+    let calls =
+        joined(calls.map(|it| format!("firewall-cmd --permanent {}", it.join(" "))), " && ")?;
+    Some(format!("firewalld {}: run `{calls} && firewall-cmd --reload`", effect(ports)))
 }
 
 fn of_iptables(ports: &Ports) -> Option<String> {

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use warp::http::Request;
 
 use super::host::{self, Mark};
-use super::role::{Role, default_route_address, route_address};
+use super::role::{Role, default_route_address};
 
 /// The file with the name of the interface that has the host's address. A second line has that address if the roles
 /// find it by themselves, as converted ones may.
@@ -46,9 +46,11 @@ fn named() -> Option<IpAddr> {
 /// The private network that has this host's address, and so presumably all of its cluster.
 pub(super) fn private_network() -> Option<&'static str> {
     let is_outward = |it: &IpAddr| it.is_ipv4() && !it.is_loopback();
-    let routed = || Some(route_address(&[])).filter(is_outward);
-    let is_ours = |device: &str| device.starts_with("meros") || device.starts_with("mrs");
-    let first = || addresses().filter(|it| !is_ours(&it.0)).map(|it| it.1).find(is_outward);
+    let routed = || Some(default_route_address()).filter(is_outward);
+    let is_inner = |device: &str| {
+        device == "lo" || ["meros", "mrs", "docker"].iter().any(|it| device.starts_with(it))
+    };
+    let first = || addresses().filter(|it| !is_inner(&it.0)).map(|it| it.1).find(is_outward);
     let IpAddr::V4(address) = known().or_else(routed).or_else(first)? else { return None };
     match address.octets() {
         [10, ..] => Some("10.0.0.0/8"),
