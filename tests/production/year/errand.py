@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 from cluster import MEROS, ROOT
+from hosts import CLIENT
 from year.world import World
 
 HERE = Path(__file__).parent
@@ -39,6 +40,7 @@ class Errand:
             "EXAMPLES": str(ROOT / "examples"),
             "JOURNAL": str(world.journal),
             "WEBHOOK": webhook,
+            "HERE": CLIENT,
             "GATEWAY": world.spared[0].address,
             "DISTURBED": "yes" if is_disturbed else "",
             **{f"TOKEN_{user}": cluster.environment(user)["MEROS_TOKEN"] for user in ("admin", "shop", "blog")},

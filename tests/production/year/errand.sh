@@ -4,6 +4,7 @@
 #   N              a new name
 #   AGENT, OTHER   two agents
 #   COUNT          2 or 3
+#   HERE           the address at which the cluster reaches the script's own servers
 set -euo pipefail
 who="admin"
 
@@ -43,6 +44,19 @@ shows() { judge '' 0 "$@"; }
 soon() { judge yes 0 "$@"; }
 lacks() { judge '' 1 "$@"; }
 soon_lacks() { judge yes 1 "$@"; }
+
+# beside COMMAND...: runs a server until the script ends.
+beside() {
+    "$@" >server.log 2>&1 &
+    # shellcheck disable=SC2064 # the id is known only now
+    trap "kill $!" EXIT
+}
+
+# Writes the files crt and key for such a server.
+self_signed() {
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 -subj "/CN=$N" \
+        -addext "subjectAltName=IP:$HERE" -addext basicConstraints=CA:FALSE -keyout key -out crt
+}
 
 # undo ARGUMENTS...: a command for `clean_up`, should the script not reach its end. The last one runs first.
 undo() { echo "$who$(printf ' %q' "$@")" >>undo; }
