@@ -31,14 +31,16 @@ def tokens() -> dict[str, object]:
     now, user = int(time.time()), {"sub": "ann", "email": "ann@example.com", "email_verified": True, "groups": ["staff"]}
     parts = ({"alg": "RS256", "kid": "1"}, user | {"iss": ISSUER, "aud": "meros", "iat": now, "exp": now + 600})
     text = ".".join(encoded(json.dumps(it).encode()) for it in parts)
-    return {"token_type": "Bearer", "access_token": "none", "id_token": f"{text}.{encoded(openssl('dgst -sha256 -sign signing.key', text))}"}
+    signature = encoded(openssl("dgst -sha256 -sign signing.key", text))
+    return {"token_type": "Bearer", "access_token": "none", "id_token": f"{text}.{signature}"}
 
 
 ENDPOINTS = {name: f"{ISSUER}/{name}" for name in ("authorization_endpoint", "token_endpoint", "device_authorization_endpoint", "jwks_uri")}
+DEVICE = {"device_code": "1", "user_code": "1", "verification_uri": ISSUER, "expires_in": 600, "interval": 1}
 ANSWERS = {
     "/.well-known/openid-configuration": lambda: {"issuer": ISSUER, **ENDPOINTS},
     "/jwks_uri": keys,
-    "/device_authorization_endpoint": lambda: {"device_code": "1", "user_code": "1", "verification_uri": ISSUER, "expires_in": 600, "interval": 1},
+    "/device_authorization_endpoint": lambda: DEVICE,
     "/token_endpoint": tokens,
 }
 
