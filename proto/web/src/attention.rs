@@ -188,7 +188,13 @@ pub fn of_app(app: &Value) -> Option<Problem> {
         state if is_troubled_app(state) => state,
         // Otherwise nobody would learn of it for over a minute, or for ten after a failover.
         _ if !absent.is_empty() => "silent",
-        "starting" if app["up"] == 0 && app["restarts"].as_u64() > Some(0) => "restarting",
+        // The loss of a host is a failure, but counts as no restart.
+        "starting"
+            if app["up"] == 0
+                && (app["restarts"].as_u64() > Some(0) || app["lastTaskFailure"].is_object()) =>
+        {
+            "restarting"
+        }
         _ => return None,
     };
     let mut detail = format!("{} of {} up", app["up"], app["wanted"]);
@@ -202,7 +208,7 @@ pub fn of_app(app: &Value) -> Option<Problem> {
         }
     }
     if let Some(host) = app["lastTaskFailure"]["host"].as_str().filter(|_| state == "restarting") {
-        detail += &format!(", the last on {host}");
+        detail += &format!("; its last task ended on {host}");
     }
     let of_update = app["progress"]["failure"]["message"].as_str();
     let cause = match state {
@@ -255,18 +261,18 @@ mod tests {
 
     #[test]
     fn an_app_that_starts_needs_attention_only_if_it_has_failed_and_nothing_serves() {
-        let detail = |up: u32, restarts: u32| {
-            let failure = serde_json::json!({"host": "b", "message": "The host was rebooted"});
+        let detail = |up: u32, failure: &Value| {
             let app = serde_json::json!({
-                "kind": "app", "state": "starting", "wanted": 2, "up": up, "restarts": restarts, "lastTaskFailure": failure
+                "kind": "app", "state": "starting", "wanted": 2, "up": up, "restarts": 0, "lastTaskFailure": failure
             });
             of_app(&app).map(|it| it.detail)
         };
+        let failure = serde_json::json!({"host": "b", "message": "The host was rebooted"});
         assert_eq!(
-            detail(0, 1).unwrap(),
-            "0 of 2 up, 1 restart, the last on b; The host was rebooted"
+            detail(0, &failure).unwrap(),
+            "0 of 2 up; its last task ended on b; The host was rebooted"
         );
-        assert_eq!((detail(1, 1), detail(0, 0)), (None, None));
+        assert_eq!((detail(1, &failure), detail(0, &Value::Null)), (None, None));
     }
 
     #[test]
