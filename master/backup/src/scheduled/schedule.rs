@@ -22,8 +22,8 @@ use super::repository::Turns;
 
 /// A run is overdue at the schedule's next time, but not before it has taken so long.
 const OVERDUE_MIN: Duration = Duration::from_secs(600);
-/// The wall clock may be set meanwhile.
-const SLEEP_MAX: Duration = Duration::from_secs(600);
+/// The wall clock may be set meanwhile, and then the backup counts as overdue until it wakes.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a backup does when it is due.
