@@ -3,8 +3,9 @@ undo framework remove "$N" --yes
 undo backup destination remove "$N"
 # A framework of somebody else, which goes away without a word.
 info="{\"user\": \"nobody\", \"name\": \"$N\", \"failover_timeout\": 3600}"
-grep -q SUBSCRIBED < <(exec curl --silent --insecure --no-buffer --max-time 60 --header "Authorization: Bearer ${TOKEN_admin:?}" \
+exec 3< <(exec curl --silent --insecure --no-buffer --max-time 60 --header "Authorization: Bearer ${TOKEN_admin:?}" \
     --location-trusted --json "{\"type\": \"SUBSCRIBE\", \"subscribe\": {\"framework_info\": $info}}" "https://$GATEWAY:5050/api/v1/scheduler")
+grep -q SUBSCRIBED <&3
 kill $! || true
 shows "$N" meros framework list
 meros framework remove "$N" --yes
