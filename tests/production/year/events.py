@@ -69,8 +69,13 @@ def reboot_with_another_address(world: World) -> None:
     world.act(host, "switch_off")
     world.act(host, "renumber", (host.number + 20) % 40)
     world.act(host, "switch_on")
-    after = wait_until_up(world, host)
-    assert (after["agents"], after["masters"]) == (before["agents"], before["masters"]), (before, after)
+
+    def is_back() -> bool:
+        """A server's gateway may be listed a moment before its master."""
+        after = wait_until_up(world, host)
+        return (after["agents"], after["masters"]) == (before["agents"], before["masters"])
+
+    wait_for(f"{before} at its new address", is_back)
     wait_for("the end of its former address", lambda: before["address"] not in listed(world))
 
 
