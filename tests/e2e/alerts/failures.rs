@@ -10,7 +10,6 @@ use super::{run, shows, too_large};
 use crate::app_waiting::check;
 use crate::cluster::{AWAY, Role, Roles, subscribed};
 use crate::home::Home;
-use crate::http::list;
 use crate::masters::{CHANGING, leader, three};
 use crate::wait::until;
 
@@ -111,20 +110,24 @@ async fn a_restored_cluster_sends_only_tests_until_it_is_resumed() {
 
 #[tokio::test]
 async fn silent_agents_and_the_brake_on_their_replacement_are_shown_and_sent() {
-    let roles = Roles::start(2).await;
+    let mut roles = Roles::start(0).await;
+    // Only an agent that has sent a heartbeat can fall silent. They share an address, whose row shows the last one.
+    for number in 1..=2 {
+        roles.agents.push(roles.agent(number, &[]).await);
+        until("its heartbeat", async || {
+            let host = roles.master.api.get("/hosts").await["hosts"][0].take();
+            let is_heard =
+                host["agents"][number - 1].is_string() && host["clock_skew_seconds"].is_number();
+            is_heard.then_some(()).ok_or(host)
+        })
+        .await;
+    }
     let (home, master, hook) = (&roles.home, &roles.master.api, Hook::start(Mode::Takes));
     for line in
         ["host replace-dead on", &format!("alert create chat --webhook {} --after 1s", hook.url())]
     {
         check(&run(home, master, line).await, 0, &[]);
     }
-    // Only an agent that has sent a heartbeat can fall silent.
-    until("heartbeats", async || {
-        let hosts = master.get("/hosts").await;
-        let has_all = list(&hosts["hosts"]).iter().all(|it| it["clock_skew_seconds"].is_number());
-        has_all.then_some(()).ok_or(hosts)
-    })
-    .await;
     roles.agents.iter().for_each(|it| it.process.signal(Signal::STOP));
     assert_eq!(hook.gets("dead hosts", &["firing"]).await[0]["state"], "not replaced");
     shows(home, master, "status -o wide", "2 of 2 agents are silent").await;
