@@ -3,7 +3,11 @@ as blog
 undo compose -p "$N" down --volumes
 cat >compose.yaml <<END
 services:
-  web: {image: busybox, command: "sh -c 'echo up-$N; echo start >>/data/log; exec sleep 99999'", stop_grace_period: 0s, volumes: ["data:/data"]}
+  web:
+    image: busybox
+    command: "sh -c 'echo start >>/data/log; sync -f /data; echo up-$N; exec sleep 99999'"
+    stop_grace_period: 0s
+    volumes: ["data:/data"]
 volumes:
   data:
 END
