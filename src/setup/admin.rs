@@ -130,8 +130,7 @@ impl Admin {
         name: &str,
         principal: &str,
     ) -> Result<Option<String>, Failure> {
-        let answer: Value =
-            self.api.post("/api/v1", Some(&json!({"type": "GET_FRAMEWORKS"}))).await?;
+        let answer = self.api.operator_call("get_frameworks", json!({})).await?;
         let all = answer["get_frameworks"]["frameworks"].as_array().into_iter().flatten();
         let found = all
             .map(|it| &it["framework_info"])
