@@ -273,6 +273,8 @@ mod tests {
             "0 of 2 up; its last task ended on b; The host was rebooted"
         );
         assert_eq!((detail(1, &failure), detail(0, &Value::Null)), (None, None));
+        let restarted = serde_json::json!({"kind": "app", "state": "starting", "wanted": 2, "up": 0, "restarts": 1});
+        assert_eq!(of_app(&restarted).unwrap().detail, "0 of 2 up, 1 restart");
     }
 
     #[test]
