@@ -8,6 +8,7 @@ use meros_proto::ids::AgentId;
 use meros_runtime::client::role::{self, Peer, RoleClient, RoleError};
 use meros_runtime::tls::certificate::agent_name;
 use meros_runtime::tls::identity::Identity;
+use meros_runtime::tls::token::Invitation;
 use meros_runtime::tls::{Party, enrol};
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
@@ -112,6 +113,10 @@ async fn an_agents_certificate_is_its_own_until_the_agent_is_removed() {
         let refused = enrol::renew(identity, &[], &masters).await.expect_err("it is revoked");
         assert!(refused.contains("no valid certificate"), "{refused}");
     }
+    // After a failed registration it asks its host's master without a token, which is no cause for a warning.
+    let mut without_token: Invitation = token.parse().expect("a token");
+    without_token.token.secret.clear();
+    enrol::catch_up(&stolen, &without_token, &[]).await.expect_err("it is revoked");
     let mut one = agent(&home, "one", &["--master", &masters[0]]).await;
     one.process.logs("its certificate was revoked").await;
     one.process.terminated().await;

@@ -24,7 +24,7 @@ use meros_runtime::tls::identity::Authority;
 use meros_runtime::tls::token::Digest;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::authority::{certify, former};
 use super::join_tokens::{self, BadToken};
@@ -131,11 +131,16 @@ impl Enrolment for EnrolmentService {
         versions::greeted(hello.as_ref()).map_err(Status::failed_precondition)?;
         let (trust, now) = (self.trust()?, SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         let refuse = |why: BadToken| {
-            warn!(
-                ?peer,
-                expired = why == BadToken::Expired,
-                "refused a host with an invalid join token"
-            );
+            // Any agent of this host asks so while it can't register, also one that was removed.
+            if is_local && secret.is_empty() {
+                debug!(party, "refused a role of this host that has no join token");
+            } else {
+                warn!(
+                    ?peer,
+                    expired = why == BadToken::Expired,
+                    "refused a host with an invalid join token"
+                );
+            }
             Status::permission_denied(why.to_string())
         };
         let party = Party::parse(&party).ok_or_else(|| refuse(BadToken::Invalid))?;
