@@ -61,12 +61,17 @@ pub fn of(endpoint: &Endpoint) -> Vec<Record> {
 
 /// The addresses of a task for clients on the host `here`. A default bridge of another host has the
 /// same subnet as ours, so its addresses would lead to the wrong container.
+///
+/// Clients use a member's name with its container's ports, at which its host may have other programs. So those outside
+/// its networks get no address on other hosts. The same holds for a bridged task without a host port.
 pub fn instance_addresses(task: &Endpoint, here: IpAddr) -> impl Iterator<Item = IpAddr> {
-    let uses_container = match is_on(task, here) {
-        true => !task.container_addresses.is_empty(),
-        false => !task.host_local_network && !is_behind_host(task),
-    };
-    parse(if uses_container { &task.container_addresses } else { &task.host_addresses })
+    let has_host_port = is_behind_host(task) || !task.resource_ports.is_empty();
+    parse(match is_on(task, here) {
+        true if !task.container_addresses.is_empty() => &task.container_addresses,
+        false if task.in_cluster_network || task.host_local_network && !has_host_port => &[],
+        false if !task.host_local_network && !is_behind_host(task) => &task.container_addresses,
+        _ => &task.host_addresses,
+    })
 }
 
 /// Agents on different loopback addresses share a host.
@@ -301,6 +306,9 @@ mod tests {
         };
         assert_eq!(from(&endpoint, "192.0.2.1"), ["172.30.0.2"]);
         assert_eq!(from(&endpoint, "192.0.2.2"), ["192.0.2.1"]);
+        let member = Endpoint { in_cluster_network: true, ..bridged(1) };
+        let without_ports = Endpoint { resource_ports: Vec::new(), ..endpoint.clone() };
+        assert!([member, without_ports].iter().all(|it| from(it, "192.0.2.2").is_empty()));
         endpoint.host_local_network = false;
         assert_eq!(from(&endpoint, "192.0.2.2"), ["172.30.0.2"]);
     }

@@ -55,8 +55,9 @@ impl RunningTask<'_> {
         endpoint.container_addresses = own.map(str::to_owned).collect();
         endpoint.container_addresses.dedup();
         let has_container = !endpoint.container_addresses.is_empty();
+        endpoint.in_cluster_network = has_container && self.is_in_cluster_network();
         endpoint.host_local_network =
-            has_container && (self.is_on_default_bridge() || self.is_in_cluster_network());
+            endpoint.in_cluster_network || has_container && self.is_on_default_bridge();
 
         let numbers = self.ports.numbers().filter_map(|number| u16::try_from(number).ok());
         endpoint.resource_ports = numbers.take(PORTS_MAX).map(u32::from).collect();
