@@ -102,7 +102,7 @@ PortMapping:
 Network:
   type: object
   properties:
-    mode: {enum: [host, container, container/bridge]}
+    mode: {enum: [host, container, container/bridge, container/auto]}
     name: {type: string}
     labels: {type: object, additionalProperties: {type: string}}
 Volume:

@@ -10,6 +10,7 @@ use meros_marathon_core::output::Effect;
 use meros_marathon_core::records::{self, Record};
 use meros_marathon_core::{Marathon, RecoverError};
 use meros_objects::kinds::domain::Domain;
+use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::route::Route;
 use meros_objects::{Kind, Spec};
 use meros_plugin_api::Plugins;
@@ -65,7 +66,7 @@ impl Framework for MarathonFramework {
         preview_path: "/v2/preview/",
     };
     const USES_GPUS: bool = true;
-    const OPTIONAL_KINDS: &'static [Kind] = &[Route::KIND, Domain::KIND];
+    const OPTIONAL_KINDS: &'static [Kind] = &[Route::KIND, Domain::KIND, NetworkPool::KIND];
 
     type Core = Marathon;
     type Input = Input;

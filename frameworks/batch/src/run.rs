@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join};
 use meros_batch_core::{BadRow, Batch, Effect, FRAMEWORK_ROW, Input, Row};
+use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::pause::Pause;
 use meros_objects::{Kind, Spec};
 use meros_plugin_api::Plugins;
@@ -54,7 +55,7 @@ impl Framework for BatchFramework {
         preview_path: "/v1/batch/preview",
     };
     const USES_JOURNAL: bool = true;
-    const OPTIONAL_KINDS: &'static [Kind] = &[Pause::KIND];
+    const OPTIONAL_KINDS: &'static [Kind] = &[Pause::KIND, NetworkPool::KIND];
     type Core = Batch;
     type Input = Input;
     type Record = Row;

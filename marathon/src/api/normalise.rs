@@ -129,6 +129,7 @@ fn fill_from(namespace: &Namespace, body: &mut AppBody) {
             mode: NetworkMode::Bridge,
             name: None,
             labels: BTreeMap::new(),
+            is_automatic: true,
         }]);
     }
 }
@@ -198,11 +199,14 @@ fn finish(
             }
         }
     }
+    let is_automatic = body.networks.iter().flatten().any(|it| it.is_automatic);
     let surroundings = Surroundings::of(&base, &mut body, defaults, &mut faults);
     let mut spec = overlay(base, body, &mut faults);
     super::model::implied_limits::fill_in(&mut spec, existing);
     // Without its container, an app would also seem to lack a command and ports.
     if let Some(Surroundings { container, networking, ports }) = surroundings {
+        let networking =
+            if is_automatic { networking::automatic(defaults, existing) } else { networking };
         spec.require_ports &= networking.is_host();
         spec = RunSpec { container, networking, ports, ..spec };
         validate::tasks(&spec, &mut faults);

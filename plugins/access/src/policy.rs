@@ -6,6 +6,7 @@
 use meros_objects::kinds::alert_receiver::Receiver;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::{Namespace, of_name, of_principal, of_role};
+use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::route::Route;
 use meros_objects::kinds::token::Token;
 use meros_objects::{Grant, Policy, Spec};
@@ -110,6 +111,8 @@ fn class_of(action: Action, object: Object<'_>) -> Class {
                 (false, Some(_)) if kind == "secret-claim" => Class::Schedule,
                 (false, Some(_)) if kind == Route::KIND.name => Class::Expose,
                 (true, None) if kind == Domain::KIND.name => Class::Observe,
+                // Frameworks choose the network of new containers by them.
+                (true, None) if kind == NetworkPool::KIND.name => Class::Observe,
                 (true, Some(_)) => Class::Observe,
                 (true, None) if kind == Namespace::KIND.name => Class::Observe,
                 (false, Some(_)) => Class::Deploy,

@@ -263,7 +263,13 @@ impl Client<'_> {
         let group = self.member.names.first().and_then(|it| group_of(it));
         let in_group =
             group.and_then(|it| self.holders(Kind::Whole, &format!("{name}.{it}"), false));
-        in_group.or_else(|| self.first_of_kinds(name, false))
+        in_group.or_else(|| self.first_of_kinds(name, false)).or_else(|| self.in_namespace(name))
+    }
+
+    /// A job is in no group of apps, so it gets the names at the top of its namespace.
+    fn in_namespace(&self, name: &str) -> Option<(Kind, &Holders)> {
+        let whole = format!("{name}.{}", self.member.namespace);
+        self.holders(Kind::Whole, &whole, false).filter(|_| !Service::of(self.member).is_app())
     }
 
     fn in_zone(&self, name: &str) -> Option<(Kind, &Holders)> {

@@ -1,5 +1,6 @@
 //! `/v1/batch`: all jobs and runs, with everything that the core can do.
 
+mod network;
 pub(crate) mod views;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::context::{Context, Outcome};
 use crate::document;
+use network::NetworkChoice;
 use views::{JobView, RunView};
 
 const LIST_DEFAULT: usize = 100;
@@ -173,8 +175,10 @@ fn definition(cx: Context<'_>, id: &str) -> Outcome<(JobSpec, bool)> {
 async fn preview(cx: Context<'_>) -> Outcome {
     let id = cx.names().id;
     id.iter().try_for_each(|id| cx.authorize_put(id))?;
-    let (mut spec, sets_suspended) = definition(cx, id.as_deref().unwrap_or_default())?;
+    let (spec, sets_suspended) = definition(cx, id.as_deref().unwrap_or_default())?;
     cx.authorize_put(&spec.id).and(cx.authorize(ViewRunSpec, &spec.id))?;
+    let network = NetworkChoice::for_job(cx, &spec.id);
+    let mut spec = cx.ask(move |batch| Ok(network.apply(batch, spec))).await?;
     let (id, old) = (spec.id.clone(), check_planned(cx, spec.clone()).await?);
     spec.suspended |= !sets_suspended && old.as_ref().is_some_and(|old| old.suspended);
     let new = cx.admit(spec.clone(), old.as_deref(), true).await?;
@@ -205,7 +209,9 @@ async fn put(cx: Context<'_>, id: &str) -> Outcome {
     let (mut spec, sets_suspended) = definition(cx, id)?;
     Refusal::unless(spec.id.is_empty() || spec.id == id, "/id", "differs from the id in the path")?;
     spec.id = id.to_owned();
+    let network = NetworkChoice::for_job(cx, id);
     let plan = move |batch: &Batch| {
+        let spec = network.apply(batch, spec);
         let is_kept = !sets_suspended && batch.job(&spec.id).is_ok_and(|old| old.spec.suspended);
         Ok(JobSpec { suspended: spec.suspended || is_kept, ..spec })
     };

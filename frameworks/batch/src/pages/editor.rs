@@ -9,15 +9,22 @@ use super::runs::job_link;
 use crate::context::{Context, Outcome};
 use crate::document::tidy;
 
-/// The id comes first, because it can't be changed later.
-static FIELDS: [Field; 7] = [
+const COMMAND: Field = Field::text("Command", "/task/cmd");
+const IMAGE: Field = Field::text("Docker image (optional)", "/task/docker/image");
+const SCHEDULE: Field = Field::text("Schedule (optional), such as 30 2 * * *", "/schedules/0/cron");
+const CPUS: Field = Field::number("CPUs", "/task/cpus");
+const MEMORY: Field = Field::number("Memory (MiB)", "/task/mem");
+const RETRIES: Field = Field::number("Retries", "/retry/limit");
+
+static FIELDS: [Field; 6] = [COMMAND, IMAGE, SCHEDULE, CPUS, MEMORY, RETRIES];
+static NEW_FIELDS: [Field; 7] = [
     Field::text("Id", "/id"),
-    Field::text("Command", "/task/cmd"),
-    Field::text("Docker image (optional)", "/task/docker/image"),
-    Field::text("Schedule (optional), such as 30 2 * * *", "/schedules/0/cron"),
-    Field::number("CPUs", "/task/cpus"),
-    Field::number("Memory (MiB)", "/task/mem"),
-    Field::number("Retries", "/retry/limit"),
+    COMMAND,
+    IMAGE.implying(&[("/task/docker/network", r#""container/auto""#)]),
+    SCHEDULE,
+    CPUS,
+    MEMORY,
+    RETRIES,
 ];
 
 pub(super) fn create() -> Page {
@@ -36,7 +43,7 @@ pub(super) async fn edit(cx: Context<'_>, id: &str) -> Outcome<Page> {
 fn editor(existing: Option<String>, definition: Value) -> Editor {
     Editor {
         definition,
-        fields: &FIELDS[usize::from(existing.is_some())..],
+        fields: if existing.is_some() { &FIELDS } else { &NEW_FIELDS },
         existing,
         preview: "/v1/batch/preview".into(),
         method: "PUT",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use meros_marathon_core::apps::{Networking, PortMapping};
-use meros_objects::kinds::network::check_joinable;
+use meros_objects::kinds::network::{AUTOMATIC, check_joinable};
 use meros_service::json::{At, list, map, nonempty_text, text};
 use serde::Serialize;
 
@@ -19,6 +19,8 @@ pub(crate) struct NetworkBody {
     pub(crate) name: Option<String>,
     /// Labels for the network.
     pub(crate) labels: BTreeMap<String, String>,
+    /// The cluster chooses the network. Ports are read as on a bridge.
+    pub(crate) is_automatic: bool,
 }
 
 /// `mode` of a network.
@@ -56,12 +58,15 @@ pub(crate) enum DockerNetwork {
 pub(crate) fn network(at: At<'_>) -> Option<NetworkBody> {
     let fields = at.fields()?;
     let mode = one_of(&[
-        ("host", NetworkMode::Host),
-        ("container", NetworkMode::Container),
-        ("container/bridge", NetworkMode::Bridge),
+        ("host", Some(NetworkMode::Host)),
+        ("container", Some(NetworkMode::Container)),
+        ("container/bridge", Some(NetworkMode::Bridge)),
+        (AUTOMATIC, None),
     ]);
+    let mode = fields.optional("mode", mode).unwrap_or(Some(NetworkMode::Container));
     Some(NetworkBody {
-        mode: fields.optional("mode", mode).unwrap_or(NetworkMode::Container),
+        mode: mode.unwrap_or(NetworkMode::Bridge),
+        is_automatic: mode.is_none(),
         name: fields.optional("name", network_name),
         labels: fields.optional("labels", map(text)).unwrap_or_default(),
     })

@@ -10,6 +10,9 @@ use std::collections::BTreeSet;
 use meros_marathon_core::apps::{
     Container, ContainerNetwork, Engine, Networking, PortDefinition, PortMapping, RunSpec,
 };
+use meros_objects::kinds::network::DEFAULT_NETWORK;
+use meros_proto::labels::CLUSTER_NETWORK;
+use meros_service::Objects;
 use meros_service::json::Faults;
 
 use super::AppDefaults;
@@ -38,7 +41,7 @@ pub(super) fn translate(body: &mut AppBody, defaults: &AppDefaults<'_>, faults: 
             _ => Default::default(),
         };
         let name = name.filter(|_| mode == NetworkMode::Container);
-        body.networks = Some(vec![NetworkBody { mode, name, labels }]);
+        body.networks = Some(vec![NetworkBody { mode, name, labels, is_automatic: false }]);
     }
     if let Some(container) = &mut body.container {
         merge_port_mappings(container, faults);
@@ -170,6 +173,22 @@ fn complete(
         }
     }
     mappings
+}
+
+/// What `container/auto` stands for. An app that is on the bridge or in the default network stays there, so sending its
+/// file again restarts nothing.
+pub(crate) fn automatic(defaults: &AppDefaults<'_>, existing: Option<&RunSpec>) -> Networking {
+    let labels = [(CLUSTER_NETWORK.to_owned(), "true".to_owned())].into();
+    let in_cluster =
+        Networking::Container(vec![ContainerNetwork { name: DEFAULT_NETWORK.to_owned(), labels }]);
+    let has_pool = |objects: &Objects| objects.read(|it| it.table().pools().next().is_some());
+    match existing.map(|it| &it.networking) {
+        Some(kept) if *kept == in_cluster || matches!(kept, Networking::Bridge { .. }) => {
+            kept.clone()
+        }
+        _ if defaults.objects.is_some_and(has_pool) => in_cluster,
+        _ => Networking::Bridge { labels: [].into() },
+    }
 }
 
 /// Reads the networks of an app; none is the host's. Noted where they contradict each other.

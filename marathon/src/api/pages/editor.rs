@@ -19,7 +19,7 @@ static NEW_FIELDS: [Field; 8] = [
     IMAGE.implying(&[
         ("/container/type", r#""DOCKER""#),
         ("/container/portMappings", "[]"),
-        ("/networks/0/mode", r#""container/bridge""#),
+        ("/networks/0/mode", r#""container/auto""#),
         ("/labels/MEROS_ENV_PREFIX", r#""MARATHON_""#),
         ("/labels/MEROS_IMAGE_HEALTHCHECK", r#""true""#),
     ]),

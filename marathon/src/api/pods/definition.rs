@@ -218,6 +218,9 @@ impl PodBody {
         spec.networking =
             normalise::networking::networking(self.networks.clone(), defaults, &mut found)
                 .unwrap_or_default();
+        if self.networks.iter().any(|it| it.is_automatic) {
+            spec.networking = normalise::networking::automatic(defaults, existing);
+        }
         let (mut containers, shown): (Vec<_>, Vec<_>) = self.containers.iter().cloned().unzip();
         limits::inheritance(&spec, &containers, existing)?;
         containers.iter_mut().for_each(|container| inherit(&mut container.task, &spec));

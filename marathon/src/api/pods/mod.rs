@@ -177,7 +177,7 @@ pub(super) fn fill_from_namespace(api: &Api, request: &Request, body: &mut Value
         let networks = &mut body["networks"];
         let has_no_wish = networks.is_null() || *networks == json!([]);
         if has_no_wish && !namespace.has(meros_namespaces::Privilege::HostNetwork) {
-            *networks = json!([{"mode": "container/bridge"}]);
+            *networks = json!([{"mode": meros_objects::kinds::network::AUTOMATIC}]);
         }
         let containers = body["containers"].as_array_mut().into_iter().flatten();
         for container in containers.filter_map(|it| it.as_object_mut()) {

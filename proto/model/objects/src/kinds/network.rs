@@ -6,6 +6,8 @@ use crate::{Kind, Spec};
 
 /// The network that each namespace has. It has no object.
 pub const DEFAULT_NETWORK: &str = "default";
+/// In a definition: [`DEFAULT_NETWORK`], if the cluster has networks. Frameworks store what it stands for.
+pub const AUTOMATIC: &str = "container/auto";
 const NAME_BYTES_MAX: usize = 63;
 
 /// The spec of a network.

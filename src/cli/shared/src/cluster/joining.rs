@@ -22,8 +22,8 @@ pub async fn is_default(master: &str) -> Result<bool, Failure> {
     match has_pool(master).await {
         Err(failure) if is_closed(&failure) && !needs_master() => {
             errln!(
-                "warning: no master says whether the cluster has networks, so containers get \
-                 their agent's bridge: {}",
+                "warning: no master says whether the cluster has networks, so containers join \
+                 none: {}",
                 failure.what()
             );
             Ok(false)

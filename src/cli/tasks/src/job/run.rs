@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meros_api::jobs::Run;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::joining;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::registry_auth::Login;
@@ -73,7 +74,7 @@ struct Settings {
     /// Run in a container of this Docker image
     #[arg(long, value_parser = meros_draft::words::image)]
     image: Option<String>,
-    /// Join networks; or bridge, host or none [default: host, or bridge where a namespace forbids that]
+    /// Join networks; or bridge, host or none [default: the network `default` if the cluster has a pool, else host, or bridge where a namespace forbids that]
     #[arg(long, value_name = "NETWORK", requires = "image", value_delimiter = ',', value_parser = network)]
     network: Vec<String>,
     /// Mount a directory of the agent, or a volume by its name
@@ -180,9 +181,15 @@ async fn create(
     let login = settings.with_registry_auth.then(|| Login::find(&job, settings.image.as_deref()));
     let login = login.transpose()?.flatten();
     settings.secret.extend(login.as_ref().map(Login::attachment).transpose()?);
+    if settings.network.is_empty()
+        && settings.image.is_some()
+        && joining::is_default(master_address).await?
+    {
+        settings.network.push(meros_draft::networks::DEFAULT.to_owned());
+    }
     let names = settings.network.iter().map(String::as_str);
     let names = Vec::from_iter(names.filter(|it| meros_namespaces::may_name_cluster_network(it)));
-    meros_cli_shared::cluster::joining::check(master_address, &job, &names).await?;
+    joining::check(master_address, &job, &names).await?;
     let definition = definition(settings, command)?;
     if let Some(login) = login {
         login.store(master_address).await?;
