@@ -69,7 +69,7 @@ pub(crate) fn check(
     if verb == "master" && is_on("LIBPROCESS_SSL_ENABLED") && !role.is_set("TLS") {
         return Err("LIBPROCESS_SSL_ENABLED would be ignored: use --init and --tls require".into());
     }
-    let mut known = BTreeSet::from(["CREDENTIAL", "TOKEN"]);
+    let mut known = BTreeSet::from(["CREDENTIAL", "NAMESPACE", "TOKEN"]);
     collect_variables(meros, &mut known);
     let mut warnings = Vec::new();
     for (variable, name) in environment.keys().filter_map(|it| Some((it, it.strip_prefix(PREFIX)?)))

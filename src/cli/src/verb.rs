@@ -10,6 +10,7 @@ use meros_cli_objects::{
 };
 use meros_cli_shared::arguments::{api_in, argument};
 use meros_cli_shared::failure::{Failure, carry_out};
+use meros_cli_shared::namespace::{OPTION, choose, require};
 use meros_cli_shared::output::watch;
 use meros_cli_tasks::{container, cp, exec, job, logs, port_forward, priorities, task, top};
 
@@ -18,6 +19,7 @@ use crate::commands::{
     agent, compose, debug, events, frameworks, host, maintenance, masters, plugin, roles, status,
     upgrade, version, weights, why,
 };
+use crate::grammar::namespace::{FOR_WORKLOADS, is_taken_by};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
@@ -151,6 +153,7 @@ pub(crate) enum Verb {
 /// Runs the verb of a command line, once or with `--watch`.
 pub fn run(line: &ArgMatches) -> ExitCode {
     let once = async || {
+        choose_namespace(line).await?;
         Box::pin(dispatch(Verb::from_arg_matches(line).expect("the line was parsed as a verb")))
             .await
     };
@@ -164,6 +167,21 @@ pub fn run(line: &ArgMatches) -> ExitCode {
         _ => api_in(line, "master"),
     };
     carry_out(watch::repeat(source, once))
+}
+
+async fn choose_namespace(line: &ArgMatches) -> Result<(), Failure> {
+    let Some((noun, inner)) = line.subcommand().filter(|it| is_taken_by(it.0)) else {
+        return Ok(());
+    };
+    let Some(name) = argument::<String>(line, OPTION).filter(|it| !it.is_empty()) else {
+        return Ok(());
+    };
+    choose(name)?;
+    let needs_cluster = FOR_WORKLOADS.contains(&noun) && inner.subcommand_name() != Some("init");
+    match argument::<String>(line, "master").filter(|_| needs_cluster) {
+        Some(master) => require(master).await,
+        None => Ok(()),
+    }
 }
 
 async fn dispatch(verb: Verb) -> Result<(), Failure> {

@@ -13,6 +13,7 @@ use meros_cli_shared::client::credential::{Credential, SESSION_NAMESPACE};
 use meros_cli_shared::client::front::Implied;
 use meros_cli_shared::client::learned::MastersOfMarathon;
 use meros_cli_shared::failure::{Failure, carry_out};
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
@@ -51,7 +52,12 @@ enum Order {
         authority: Option<PathBuf>,
     },
     /// Send later commands to this cluster; `local` is that of `meros dev`
-    Use { name: String },
+    Use {
+        name: String,
+        /// Make this the namespace of its commands; '' takes that back
+        #[arg(long, short = 'n', value_name = "NAME")]
+        namespace: Option<String>,
+    },
     /// Remove a context
     Remove { name: String },
 }
@@ -78,10 +84,11 @@ pub(crate) struct Context {
     #[arg(skip)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) provider: Option<String>,
-    /// The only namespace in which that token had rights then.
-    #[arg(skip)]
-    #[serde(rename = "namespace", skip_serializing_if = "Option::is_none")]
-    pub(crate) session_namespace: Option<String>,
+    /// The namespace of its commands
+    // `meros login` sets it if the session has rights in only one.
+    #[arg(long, short = 'n', value_name = "NAME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) namespace: Option<String>,
     /// In PEM.
     #[arg(skip)]
     #[serde(rename = "authority", skip_serializing_if = "Option::is_none")]
@@ -121,11 +128,20 @@ async fn execute(order: Order) -> Result<(), Failure> {
             all.contexts.insert(name.clone(), *settings);
             format!("saved; choose it with `meros context use {name}` or --context {name}")
         }
-        Order::Use { name } => {
+        Order::Use { name, namespace } => {
             all.get(&name)?;
-            for variable in ["MEROS_CONTEXT", "MEROS_MASTER", "MEROS_MARATHON", "MEROS_BATCH"]
-                .iter()
-                .filter(|it| env::var_os(it).is_some())
+            if let Some((context, namespace)) = all.contexts.get_mut(&name).zip(namespace) {
+                context.namespace = Some(namespace).filter(|it| !it.is_empty());
+            }
+            for variable in [
+                "MEROS_CONTEXT",
+                "MEROS_MASTER",
+                "MEROS_MARATHON",
+                "MEROS_BATCH",
+                namespace::VARIABLE,
+            ]
+            .iter()
+            .filter(|it| env::var_os(it).is_some())
             {
                 errln!("warning: {variable} is set, and takes precedence");
             }
@@ -208,7 +224,7 @@ pub fn names() -> Vec<String> {
     Contexts::read().unwrap_or_default().contexts.into_keys().collect()
 }
 
-/// Parses the command line once more, with the addresses of the context as defaults.
+/// Parses the command line once more, with the addresses and the namespace of the context as defaults.
 pub fn apply(
     command: Command,
     first: ArgMatches,
@@ -220,34 +236,45 @@ pub fn apply(
     let all = Contexts::read()?;
     let named = meros_cli_shared::arguments::argument::<String>(&first, "context")
         .filter(|name| !name.is_empty());
+    let of_variable = env::var(namespace::VARIABLE).ok().filter(|it| !it.is_empty());
     let Some(name) = named.or(all.current.as_ref()) else {
         declare_implied(&first, &Context::default());
         declare_masters_of_marathon(&first);
-        return Ok(first);
+        return Ok(of_variable.map_or(first, |name| parse(with_namespace(command, name.leak()))));
     };
     let context = all.get(name)?;
     // clap keeps defaults for the life of the process.
     let addresses = context.addresses().map(|(flag, address)| (flag, &*address.leak()));
-    let matches = parse(with_defaults(command, &addresses, named.is_some()));
+    let command = with_defaults(command, &addresses, named.is_some());
+    let matches = parse(command.clone());
     declare_implied(&matches, context);
     // Its credential is never sent to other addresses.
     let is_followed = addresses.iter().all(|(flag, own)| {
         meros_cli_shared::arguments::argument::<String>(&matches, flag)
             .is_none_or(|used| used == own)
     });
-    if is_followed
-        && (named.is_some() || Credential::of_variables().is_none())
-        && let Some(credential) = context.credential()?
-    {
+    let is_its_user = is_followed && (named.is_some() || Credential::of_variables().is_none());
+    if is_its_user && let Some(credential) = context.credential()? {
         credential.choose();
-        if let Some(namespace) = &context.session_namespace {
+        if let Some(namespace) = context.provider.as_ref().and(context.namespace.as_ref()) {
             SESSION_NAMESPACE.get_or_init(|| namespace.clone());
         }
     }
     if let Some(certificates) = context.certificates.as_ref().filter(|_| is_followed) {
         trust_authorities(certificates.as_bytes()).map_err(|why| in_file(&why))?;
     }
-    Ok(matches)
+    let stored = context.namespace.clone().filter(|_| is_its_user);
+    let default = if named.is_some() { stored.or(of_variable) } else { of_variable.or(stored) };
+    Ok(default.map_or(matches, |name| parse(with_namespace(command, name.leak()))))
+}
+
+fn with_namespace(command: Command, name: &'static str) -> Command {
+    let command =
+        command.mut_args(|arg| match arg.get_id() == namespace::OPTION && !arg.is_positional() {
+            true => arg.default_value(name),
+            false => arg,
+        });
+    command.mut_subcommands(|inner| with_namespace(inner, name))
 }
 
 /// Notes the roles whose address neither the line nor `context` gives.
@@ -360,13 +387,15 @@ impl Contexts {
             }
             return format.print(&shown);
         }
-        let mut table = Table::new(&["NAME", "CURRENT", "MASTER", "MARATHON", "BATCH"]);
+        let mut table =
+            Table::new(&["NAME", "CURRENT", "MASTER", "MARATHON", "BATCH", "NAMESPACE"]);
         for (name, context) in &self.contexts {
             let current = if self.current.as_deref().unwrap_or(LOCAL) == name { "yes" } else { "" };
             table.row(
                 [name.clone(), current.into()]
                     .into_iter()
                     .chain(context.addresses().map(|it| it.1))
+                    .chain([context.namespace.clone().unwrap_or_default()])
                     .collect(),
             );
         }

@@ -3,6 +3,7 @@
 use meros_cli_shared::client::api::{Api, TASK_RIGHTS};
 use meros_cli_shared::cluster::services::{Services, address, limited_to, list, owners, problem};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
@@ -15,7 +16,13 @@ pub enum Order {
 
 pub async fn run(Order::List(listing): Order) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    let services = Services::read(&master).await?;
+    let mut services = Services::read(&master).await?;
+    if namespace::chosen().is_some() {
+        services
+            .0
+            .services
+            .retain(|service| service.backends.iter().any(|it| namespace::lists(&it.task_id)));
+    }
     if listing.format.is_data() {
         listing.format.print(&serde_json::json!(services.0.services));
         return Ok(());

@@ -20,7 +20,7 @@ const SYSTEM_COLUMN: (&str, &str) = ("SYSTEM", "/status/system");
 
 #[derive(Debug, clap::Args)]
 pub struct Place {
-    /// Its namespace [default: that of your token, or default]
+    /// Its namespace [default: MEROS_NAMESPACE, that of your context or token, or default]
     #[arg(long, short = 'n', value_name = "NAME")]
     namespace: Option<String>,
     #[command(flatten)]

@@ -10,6 +10,7 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::streams::{Events, Records};
 use meros_cli_shared::cluster::tasks;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_shared::output::{print, raw};
@@ -96,7 +97,9 @@ async fn print_history(flags: &Flags, since: &str) -> Result<(), Failure> {
     };
     let is_wanted =
         |it: &&Event| flags.wants(&it.subject) || it.principal.as_ref() == Some(&flags.filter);
-    for event in events.iter().filter(is_wanted) {
+    let is_listed =
+        |it: &&Event| namespace::lists_objects_of(it.namespace.as_deref().unwrap_or_default());
+    for event in events.iter().filter(is_listed).filter(is_wanted) {
         let by = event.principal.iter().map(|it| format!("by {it}"));
         let message = Vec::from_iter(by.chain([event.message.clone()])).join("  ");
         flags.print(
@@ -143,8 +146,8 @@ async fn follow(
     };
     loop {
         while let Some(event) = api.unless_silent(stream.next()).await.flatten() {
-            let Some((kind, subject, what, message)) =
-                summarise(&event).filter(|it| flags.wants(&it.1))
+            let Some((kind, subject, what, message)) = summarise(&event)
+                .filter(|it| flags.wants(&it.1) && it.1.split([',', ' ']).any(namespace::lists))
             else {
                 continue;
             };

@@ -5,6 +5,7 @@
 
 mod guesses;
 mod help;
+pub(crate) mod namespace;
 #[cfg(test)]
 mod tests;
 
@@ -88,13 +89,15 @@ pub fn assemble(mut root: Command) -> Command {
     }
     help::in_groups(root.mut_subcommands(|noun| {
         let others = other_names(noun.get_name()).unwrap_or_default();
-        with_verb_aliases(noun.aliases(others))
+        let noun = with_verb_aliases(noun.aliases(others));
+        if namespace::is_taken_by(noun.get_name()) { namespace::add_option(noun) } else { noun }
     }))
 }
 
 /// Returns the words after the program's name as `root` can parse them, and `root` without the flags of a role that
 /// isn't started: their variables, such as `MEROS_PORT`, don't concern a verb.
 pub fn spell_out(mut root: Command, mut words: Vec<OsString>) -> (Command, Vec<OsString>) {
+    namespace::move_behind_noun(&root, &mut words);
     let mut at = skip_options(&words, 0, &[&root]);
     let is_help = word(&words, at) == "help";
     at += usize::from(is_help);
@@ -108,6 +111,7 @@ pub fn spell_out(mut root: Command, mut words: Vec<OsString>) -> (Command, Vec<O
     let Some(noun) = root.find_subcommand(&typed) else { return (root, words) };
     let name = noun.get_name().to_owned();
     let verb_at = skip_options(&words, at + 1, &[&root, noun]);
+    namespace::tell_from_tail(&mut words, at, verb_at);
     let verb = word(&words, verb_at);
     let has_verb = noun.find_subcommand(verb).is_some();
     if ROLES.contains(&&*typed) && !has_verb {
@@ -205,7 +209,11 @@ fn only_verbs(name: &'static str, role: &Command) -> Command {
 
 /// The place of the first word from `at` on that isn't a global option of `commands`, or its value.
 fn skip_options(words: &[OsString], mut at: usize, commands: &[&Command]) -> usize {
-    while let Some(option) = word(words, at).strip_prefix("--") {
+    let long = |at| match word(words, at) {
+        "-n" => Some("namespace"),
+        other => other.strip_prefix("--"),
+    };
+    while let Some(option) = long(at) {
         let (name, has_value) = option.split_once('=').map_or((option, false), |it| (it.0, true));
         let mut all = commands.iter().flat_map(|it| it.get_arguments());
         match all.find(|it| it.is_global_set() && it.get_long() == Some(name)) {

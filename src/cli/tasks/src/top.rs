@@ -62,7 +62,7 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.listing.cluster.master);
     let (mut tasks, agents) = (Tasks::of(&master).await?.tasks, Agents::of(&master).await?.slaves);
     let is_meant = Target::filter(&tasks, &flags.filter);
-    tasks.retain(|task| !task.has_ended() && is_meant(&task.id));
+    tasks.retain(|task| !task.has_ended() && is_meant(task));
     let mut wanted = BTreeMap::<&str, Wanted<'_>>::new();
     for task in &tasks {
         wanted

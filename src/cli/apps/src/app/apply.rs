@@ -8,6 +8,7 @@ use meros_cli_shared::client::addresses::BatchAddress;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::documents::Source;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::table;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::job;
@@ -37,6 +38,7 @@ type Job = (Source, Value);
 
 pub async fn run(Flags { files, dry_run, change, batch }: Flags) -> Result<(), Failure> {
     let (marathon, batch) = (Api::marathon(&change.cluster.marathon), batch.api());
+    namespace::require(&change.cluster.master).await?;
     let mut definitions = Definitions::read_with_jobs(&files)?;
     let jobs = parents_first(definitions.take_jobs())?;
     let requests: Vec<_> = definitions.requests().collect();

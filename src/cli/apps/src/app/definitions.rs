@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use meros_cli_shared::cluster::app_ids::{absolute_id, path_in};
 use meros_cli_shared::documents::{self, Source};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use serde_json::{Map, Value, json};
 
 /// Keys that only jobs have, also those of Chronos and Metronome.
@@ -216,7 +217,8 @@ impl Reader<'_> {
         parent: &str,
         dependencies: &[String],
     ) -> Result<(), Failure> {
-        let id = absolute_id(parent, fields.get("id").and_then(Value::as_str).unwrap_or_default());
+        let id = fields.get("id").and_then(Value::as_str).unwrap_or_default();
+        let id = if parent == "/" { namespace::app_id(id) } else { absolute_id(parent, id) };
         let own = fields.get("dependencies").and_then(Value::as_array).into_iter().flatten();
         let own: Vec<_> =
             own.filter_map(Value::as_str).map(|other| absolute_id(&id, other)).collect();
@@ -260,6 +262,11 @@ impl Reader<'_> {
             ));
         }
         source.resolve_units(&id, &mut app)?;
+        if app["task"].is_object() {
+            meros_cli_tasks::job::put_into_namespace(&mut app);
+        } else if namespace::current().is_some() {
+            app["id"] = namespace::new_app_id(&id).into();
+        }
         let Value::Object(mut app) = app else { return Ok(()) };
         if group != "/" {
             let id = absolute_id(group, &id);

@@ -8,6 +8,7 @@ use meros_cli_shared::cluster::app_ids::path_in;
 use meros_cli_shared::cluster::deployment::{RUNNING, affected, state};
 use meros_cli_shared::cluster::names;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::format::Format;
@@ -65,7 +66,7 @@ pub async fn run(order: Order) -> Result<(), Failure> {
     let (Decision { id, change }, method, below) = match order {
         Order::List { quiet, listing } => return list(quiet, listing).await,
         Order::Show { id, listing } => {
-            let running = Api::marathon(&listing.cluster.marathon).get(RUNNING).await?;
+            let running = read(&Api::marathon(&listing.cluster.marathon)).await?;
             show(
                 &names::find(KIND, id.trim_start_matches('/'), running, names_of)?,
                 listing.format,
@@ -122,13 +123,21 @@ async fn created(marathon: &Api, deployment: &Value) -> Result<Vec<Value>, Failu
 }
 
 async fn find(marathon: &Api, wanted: &str, confirmation: Confirmation) -> Result<Value, Failure> {
-    let running = marathon.get(RUNNING).await?;
+    let running = read(marathon).await?;
     names::find_to_change(KIND, wanted.trim_start_matches('/'), running, names_of, confirmation)
+}
+
+async fn read(marathon: &Api) -> Result<Vec<Value>, Failure> {
+    let mut running: Vec<Value> = marathon.get(RUNNING).await?;
+    running.retain(|it| namespace::chosen().is_none() || affected(it).any(namespace::lists));
+    Ok(running)
 }
 
 fn names_of(deployment: &Value) -> Vec<&str> {
     let apps = affected(deployment).map(|id| id.trim_start_matches('/'));
-    [text(&deployment["id"])].into_iter().chain(apps).collect()
+    let within_namespace = affected(deployment)
+        .filter_map(|id| id.get(1..)?.strip_prefix(namespace::current()?)?.strip_prefix('/'));
+    [text(&deployment["id"])].into_iter().chain(apps).chain(within_namespace).collect()
 }
 
 pub fn show(deployment: &Value, format: Format) {
@@ -162,7 +171,7 @@ pub fn show(deployment: &Value, format: Format) {
 
 async fn list(quiet: Quiet, Listing { cluster, format, .. }: Listing) -> Result<(), Failure> {
     const NAMED_MAX: usize = 3;
-    let running: Value = Api::marathon(&cluster.marathon).get(RUNNING).await?;
+    let running = Value::from(read(&Api::marathon(&cluster.marathon)).await?);
     if format.is_data() {
         format.print(&running);
         return Ok(());

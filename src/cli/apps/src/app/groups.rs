@@ -2,9 +2,9 @@
 
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::app_ids::absolute_id;
 use meros_cli_shared::cluster::found::{Found, Scope};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_sdk::http::Method;
 use serde_json::json;
@@ -46,7 +46,7 @@ pub async fn run(verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::List(flags) => list::run(Scope::Groups, flags).await,
         Verb::Create { id, enforce_role, cluster } => {
-            let id = absolute_id("/", &id);
+            let id = namespace::app_id(&id);
             // Without the flag, Marathon's own default holds.
             let body = json!({"id": id, "enforceRole": enforce_role.then_some(true)});
             Api::marathon(&cluster.marathon).call(Method::POST, "/v2/groups", Some(&body)).await?;

@@ -7,6 +7,7 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::found::Scope;
 use meros_cli_shared::cluster::statuses::{Kind, STATES, Status};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::{age_of, number};
@@ -72,6 +73,7 @@ async fn print_data(marathon: &Api, scope: Scope, flags: &Flags) -> Result<(), F
             BTreeSet::from_iter(flags.select(marathon, scope).await?.into_iter().map(|it| it.id));
         all.retain(|it| ids.contains(text(&it["id"])));
     }
+    all.retain(|it| namespace::lists(text(&it["id"])));
     flags.listing.format.print(&all.into());
     Ok(())
 }
@@ -94,6 +96,7 @@ impl Flags {
                 }
             };
             is_of_kind
+                && namespace::lists(&it.id)
                 && self.filter.as_ref().is_none_or(|text| it.id.contains(text))
                 && (self.state.is_empty() || self.state.contains(&it.state))
         });

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::app_ids::absolute_id;
 use meros_cli_shared::cluster::apps::AppState;
 use meros_cli_shared::cluster::deployment::{RUNNING, affected};
 use meros_cli_shared::cluster::found::{Found, Scope, way_back};
 use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
@@ -23,7 +23,7 @@ pub(super) async fn run(scope: Scope, names: &[String], change: Change) -> Resul
     for name in names {
         let found = Found::find(&marathon, scope, name).await?;
         if found.is_short {
-            change.confirmation.ask_or_refuse(&absolute_id("/", name), &found.id)?;
+            change.confirmation.ask_or_refuse(&namespace::app_id(name), &found.id)?;
         }
         let members = found.members();
         if found.kind == Kind::Group && !members.is_empty() {

@@ -1,9 +1,9 @@
 //! `meros app run`: an app from one line, as with `docker service create`.
 
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::app_ids::absolute_id;
 use meros_cli_shared::cluster::joining;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::objects::Objects;
 use meros_draft::Draft;
 use meros_draft::json::items;
@@ -96,7 +96,7 @@ pub(super) async fn run(mut flags: Flags) -> Result<(), Failure> {
 
 /// The default sizes of the namespace that the app `name` is in. None if the master doesn't tell: it is optional here.
 async fn default_task(master: &str, name: Option<&str>) -> Amounts {
-    let id = absolute_id("/", name.unwrap_or_default());
+    let id = namespace::new_app_id(name.unwrap_or("any"));
     let Some((first, _)) = id.trim_start_matches('/').split_once('/') else {
         return Amounts::new();
     };
@@ -116,7 +116,7 @@ fn define(flags: &Flags, sizes: &Amounts) -> Result<Draft, Failure> {
         (None, Some(image)) => name_of(image),
         (None, None) => return Err(Failure::new("--cmd without an image needs a --name")),
     };
-    draft.set("id", absolute_id("/", &name), "--name");
+    draft.set("id", namespace::new_app_id(&name), "--name");
     draft.set("instances", 1, "--replicas");
     // Marathon's own default is a whole CPU.
     draft.set("cpus", sizes.get("cpus").copied().unwrap_or(CPUS), "--cpus");

@@ -6,6 +6,7 @@ use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::app_ids::{absolute_id, path_in};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::{Format, print_json};
 use meros_cli_shared::output::table::Table;
 use meros_draft::json::text;
@@ -56,9 +57,14 @@ struct Item {
 /// Prints the apps and pods that are, or are within, one of `wanted`.
 pub(super) async fn export(marathon: &Api, wanted: &[String]) -> Result<(), Failure> {
     let (all, mut found) = (items_of(&read(marathon).await?), std::collections::BTreeMap::new());
-    for id in wanted.iter().map(|id| absolute_id("/", id)) {
-        let within: Vec<_> =
-            all.iter().filter(|it| std::path::Path::new(&it.id).starts_with(&id)).collect();
+    for id in wanted.iter().map(|id| namespace::app_id(id)) {
+        let within: Vec<_> = all
+            .iter()
+            .filter(|it| {
+                std::path::Path::new(&it.id).starts_with(&id)
+                    && (id != "/" || namespace::lists(&it.id))
+            })
+            .collect();
         if within.is_empty() && id != "/" {
             return Err(Failure::new(format!("there is no app, pod or group {id}"))
                 .hint("`meros app list` lists the apps"));

@@ -4,6 +4,7 @@ use meros_api::gateways::{BackendView, RouteView, View};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::routes::{Routes, urls_of};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::objects::{Place, namespace_of};
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
@@ -140,7 +141,7 @@ async fn create(
     let (routes, master) = (place.objects(Route::KIND), &place.cluster.master);
     for backend in &mut backends {
         if framework == backend.framework {
-            backend.app = format!("/{}", backend.app.trim_matches('/'));
+            backend.app = namespace::app_id(&backend.app);
             check_namespace(&place, &backend.app).await?;
         }
         backend.framework.clone_from(&framework);

@@ -82,7 +82,7 @@ pub async fn log_in(flags: Flags, named: Option<String>) -> Result<(), Failure> 
     };
     let me: Identity = masters.get("/auth/whoami", Some(&token)).await?;
     let former = context.token.replace(token.clone()).filter(|it| *it != token);
-    context.session_namespace = only_namespace(&me).filter(|_| provider.is_some());
+    context.namespace = only_namespace(&me).filter(|_| provider.is_some());
     (context.provider, context.credential_file) = (provider, None);
     context::store(&name, context, true)?;
     if let Some(token) = former {

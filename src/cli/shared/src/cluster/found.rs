@@ -5,7 +5,7 @@ use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
 use crate::client::api::Api;
-use crate::cluster::app_ids::{absolute_id, path_in};
+use crate::cluster::app_ids::path_in;
 use crate::cluster::apps::{AppState, pod_as_app};
 use crate::cluster::deployment::{RUNNING, affected};
 use crate::cluster::names;
@@ -13,6 +13,7 @@ use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::target::dns_name;
 use crate::cluster::tasks::in_task_id;
 use crate::failure::Failure;
+use crate::namespace;
 use crate::output::confirmation::Confirmation;
 use crate::output::terminal::escape;
 
@@ -39,7 +40,7 @@ pub struct Found {
 impl Found {
     /// By its id, another name that is printed for it or its tasks, or a unique beginning of its id.
     pub async fn find(marathon: &Api, scope: Scope, wanted: &str) -> Result<Self, Failure> {
-        let id = absolute_id("/", wanted);
+        let id = namespace::app_id(wanted);
         if id == "/" && (scope, wanted) != (Scope::Groups, "/") {
             let (kind, list) = scope.words();
             return Err(Failure::new(format!("there is no {kind} {wanted:?}"))
@@ -51,7 +52,10 @@ impl Found {
             }
         }
         let mut all = Status::all(marathon).await?;
-        all.retain(|it| scope.kinds().contains(&it.kind));
+        all.retain(|it| {
+            scope.kinds().contains(&it.kind)
+                && (namespace::lists(&it.id) || wanted.starts_with('/'))
+        });
         let (status, is_short, is_named_by_task) = match by_printed_name(&all, wanted) {
             Some((at, by_task)) => (all.swap_remove(at), by_task, by_task),
             None => (by_beginning(marathon, scope, &id, all).await?, true, false),

@@ -11,6 +11,7 @@ use super::names::GENERATED_PART_MIN;
 use super::tasks::{Task, app_of, id_matches, in_task_id, is_named, job_of, short_id};
 use crate::client::api::Api;
 use crate::failure::Failure;
+use crate::namespace;
 
 /// What a name stands for. Apps, pods and groups have absolute ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +58,21 @@ impl Target {
 
     /// The same without frameworks.
     pub fn among(tasks: &[Task], wanted: &str) -> Option<Self> {
+        if wanted.is_empty() || wanted.starts_with('/') {
+            return Self::as_typed(tasks, wanted);
+        }
+        let whole =
+            |name: &String| Self::as_typed(tasks, name).filter(|it| !matches!(it, Self::Part(_)));
+        let is_listed =
+            |target: &Self| tasks.iter().any(|it| target.contains(it) && it.is_listed());
+        namespace::current()
+            .and_then(|_| {
+                [namespace::app_id(wanted), namespace::job_id(wanted)].iter().find_map(whole)
+            })
+            .or_else(|| Self::as_typed(tasks, wanted).filter(is_listed))
+    }
+
+    fn as_typed(tasks: &[Task], wanted: &str) -> Option<Self> {
         let task = |is_meant: &dyn Fn(&str) -> bool| {
             tasks.iter().find(|it| is_meant(&it.id)).map(|it| Self::Task(it.id.clone()))
         };
@@ -102,13 +118,17 @@ impl Target {
     }
 
     /// For the text that filters a list: whether a task's id contains it, or belongs to what it names.
-    pub fn filter(tasks: &[Task], text: &str) -> impl Fn(&str) -> bool + use<> {
+    pub fn filter(tasks: &[Task], text: &str) -> impl Fn(&Task) -> bool + use<> {
         let (named, text) = (Self::among(tasks, text), text.to_owned());
-        move |id| id_matches(id, &text) || named.as_ref().is_some_and(|it| it.contains_id(id, ""))
+        move |task| {
+            task.is_listed() && id_matches(&task.id, &text)
+                || named.as_ref().is_some_and(|it| it.contains(task))
+        }
     }
 
     pub fn contains(&self, task: &Task) -> bool {
         self.contains_id(&task.id, &task.framework_id)
+            && (task.is_listed() || !matches!(self, Self::Part(_)))
     }
 
     pub fn contains_id(&self, task: &str, framework: &str) -> bool {

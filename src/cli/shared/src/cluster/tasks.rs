@@ -29,6 +29,7 @@ pub struct Task {
     pub framework_id: String,
     pub executor_id: String,
     pub slave_id: String,
+    pub role: String,
     pub state: String,
     pub resources: Amounts,
     pub statuses: Vec<Status>,
@@ -68,6 +69,11 @@ impl Task {
     /// The id of its executor; that of a command task has the task's id.
     pub fn executor(&self) -> &str {
         if self.executor_id.is_empty() { &self.id } else { &self.executor_id }
+    }
+
+    /// Whether it is in the namespace to which lists are limited.
+    pub fn is_listed(&self) -> bool {
+        crate::namespace::lists_objects_of(self.role.split('/').next().unwrap_or_default())
     }
 
     pub fn has_ended(&self) -> bool {

@@ -24,8 +24,8 @@ use clap::Subcommand;
 use meros_cli_apps::app::change::Change;
 use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::client::credential::Credential;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::terminal::escape;
@@ -141,7 +141,7 @@ Examples:
 }
 
 pub(crate) async fn run(Flags { mut shared, verb }: Flags) -> Result<(), Failure> {
-    shared.project.namespace = Credential::namespace();
+    shared.project.namespace = namespace::current();
     let batch = shared.batch.api();
     match verb {
         Verb::Up { operands, up, flags } => {

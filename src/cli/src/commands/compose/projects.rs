@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::statuses::{Kind, Status};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::table::Table;
 use meros_draft::json::text;
@@ -26,7 +27,7 @@ pub(super) async fn list(
         apps.iter().map(|app| (app.id.trim_start_matches('/').to_owned(), app.state.as_str()));
     let of_jobs = jobs.own().map(|job| (text(&job["id"]).replace('.', "/"), job_state(job)));
     let mut projects = BTreeMap::<String, BTreeMap<&str, usize>>::new();
-    for (path, state) in of_apps.chain(of_jobs) {
+    for (path, state) in of_apps.chain(of_jobs).filter(|(path, _)| namespace::lists(path)) {
         let project = path.rsplit_once('/').map_or(&*path, |it| it.0);
         *projects.entry(project.to_owned()).or_default().entry(state).or_default() += 1;
     }

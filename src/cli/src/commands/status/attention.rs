@@ -14,6 +14,7 @@ use meros_cli_shared::cluster::quotas::Quotas;
 use meros_cli_shared::cluster::routes::Routes;
 use meros_cli_shared::cluster::statuses::Status;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::numbers::ago;
 use meros_cli_shared::output::table::Table;
@@ -96,8 +97,9 @@ pub(super) async fn find(
         let MarathonPlugins { plugins } = marathon.get("/v2/plugins").await.unwrap_or_default();
         all.extend(plugins.into_iter().filter_map(|it| attention::of_plugin(&it.info)));
     }
-    all.extend(apps.iter().filter_map(of_app));
-    all.extend(jobs.iter().filter_map(of_job));
+    // The cluster's own problems concern every namespace.
+    let workloads = apps.iter().filter_map(of_app).chain(jobs.iter().filter_map(of_job));
+    all.extend(workloads.filter(|it| namespace::lists(&it.name)));
     all.extend(findings.take("volumes", volume::problems(master).await, false));
     all.extend(findings.take("backups", backup::list::problems(master).await, false));
     all.extend(findings.take("tokens", token::problems(master).await, false));

@@ -17,6 +17,7 @@ use meros_cli_shared::cluster::target::{Target, job_of_service};
 use meros_cli_shared::cluster::tasks::{Tasks, job_of};
 use meros_cli_shared::cluster::{frameworks, which};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::{job, task};
@@ -61,7 +62,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         other => other,
     };
     let (job, run) = flags.job_and_run();
-    let job = &job_of_service(job);
+    let job = &namespace::job_id(&job_of_service(job));
     let (whole_job, unread_jobs) = match job::whole_id(&flags.batch.api(), job).await {
         Ok(whole) => (Some(whole), None),
         Err(failure) => (

@@ -3,6 +3,7 @@
 use meros_cli_objects::{namespace, quota};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::namespace::chosen;
 use meros_cli_shared::objects::{Objects, cell};
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::format::Format;
@@ -40,6 +41,7 @@ pub(super) async fn run(cluster: &Cluster, wanted: &str, format: Format) -> bool
     for kind in KINDS {
         let all = all_of(cluster, kind).await.into_iter();
         let is_meant = |it: &Object| {
+            let namespace = namespace.or(chosen().filter(|_| kind.is_namespaced));
             it.key.name == name && namespace.is_none_or(|own| it.key.namespace == own)
         };
         found.extend(all.filter(is_meant).map(|it| (kind, it)));

@@ -12,6 +12,7 @@ use meros_api::jobs::{JobStatus, Run};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::names;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::items;
@@ -19,6 +20,8 @@ use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+
+pub use submit::put_into_namespace;
 
 /// Arguments of `meros job`.
 #[derive(Debug, clap::Args)]
@@ -150,8 +153,9 @@ pub async fn run(mut flags: Flags) -> Result<(), Failure> {
         batch.call(method, &(job_path(job) + suffix), None).await.map(|_| outln!("{job} is {done}"))
     };
     if let Some(job) = flags.order.job_mut() {
-        let whole = whole_id(batch, job).await?;
-        let typed = std::mem::replace(job, whole.clone());
+        let typed = namespace::job_id(job);
+        let whole = whole_id(batch, &typed).await?;
+        job.clone_from(&whole);
         if typed != whole {
             flags.order.confirm(&typed, &whole)?;
         }

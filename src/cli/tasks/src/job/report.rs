@@ -4,6 +4,7 @@ use meros_api::jobs::{JobStatus, Run, Runs};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::demand::Demands;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::listing::Quiet;
 use meros_cli_shared::output::table::Table;
@@ -24,7 +25,7 @@ pub(super) async fn list(
     format: Format,
 ) -> Result<(), Failure> {
     let mut jobs = all(batch).await?;
-    jobs.retain(|job| text(&job["id"]).contains(filter));
+    jobs.retain(|job| text(&job["id"]).contains(filter) && namespace::lists(&text(&job["id"])));
     if format.is_data() {
         format.print(&jobs.into());
         return Ok(());

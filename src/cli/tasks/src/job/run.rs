@@ -12,6 +12,7 @@ use meros_api::jobs::Run;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::joining;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::registry_auth::Login;
 use meros_draft::constraints::{Constraint, constraint};
@@ -166,8 +167,8 @@ async fn create(
     mut settings: Settings,
     command: &[String],
 ) -> Result<(String, Value), Failure> {
-    let job = match &settings.name {
-        None => new_id(command.first().or(settings.image.as_ref())),
+    let job = match &settings.name.as_deref().map(namespace::job_id) {
+        None => namespace::job_id(&new_id(command.first().or(settings.image.as_ref()))),
         Some(name) => match batch.get::<Value>(&job_path(name)).await {
             Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => name.clone(),
             Err(failure) => return Err(failure),

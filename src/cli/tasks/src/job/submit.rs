@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::documents::{self, File, Source};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_sdk::http::Method;
 use serde_json::Value;
 
@@ -29,6 +30,21 @@ pub(super) async fn run(batch: &Api, master: &Api, files: &[PathBuf]) -> Result<
     Ok(())
 }
 
+/// Gives the ids of a job and of its parents the current namespace.
+pub fn put_into_namespace(job: &mut Value) {
+    let complete = |id: &mut Value| {
+        if let Value::String(id) = id {
+            *id = namespace::job_id(id);
+        }
+    };
+    complete(&mut job["id"]);
+    job.pointer_mut("/after/jobs")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+        .for_each(complete);
+}
+
 fn jobs_in(File { name, documents }: File) -> Result<Vec<(Value, Source)>, Failure> {
     let mut jobs = Vec::new();
     for (value, source) in documents {
@@ -46,6 +62,7 @@ fn jobs_in(File { name, documents }: File) -> Result<Vec<(Value, Source)>, Failu
             let why = "each job needs \"task\" and an \"id\" without /; post jobs of Chronos or Metronome to their APIs";
             return Err(source.failure(why).hint("`meros job init` writes an example"));
         }
+        put_into_namespace(job);
         source.resolve_units(&text(&job["id"]), job)?;
     }
     match jobs.is_empty() {

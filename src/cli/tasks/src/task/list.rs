@@ -35,11 +35,7 @@ pub struct View {
 }
 
 pub(super) async fn run(Flags { filter, view }: Flags) -> Result<(), Failure> {
-    view.print(|tasks| {
-        let is_meant = Target::filter(tasks, &filter);
-        tasks.iter().map(|task| is_meant(&task.id)).collect()
-    })
-    .await
+    view.print(|tasks| tasks.iter().map(Target::filter(tasks, &filter)).collect()).await
 }
 
 impl View {

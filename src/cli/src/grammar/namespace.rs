@@ -1,0 +1,92 @@
+//! The option `--namespace` of all commands for what a namespace has.
+
+use std::ffi::OsString;
+
+use clap::{Arg, Command};
+use meros_cli_shared::namespace::OPTION;
+
+use super::{skip_options, word};
+
+/// For these the namespace is the beginning of ids, which no server compares with the namespaces.
+pub(crate) const FOR_WORKLOADS: &[&str] = &[
+    "app",
+    "pod",
+    "group",
+    "job",
+    "compose",
+    "deployment",
+    "task",
+    "service",
+    "logs",
+    "exec",
+    "attach",
+    "cp",
+    "port-forward",
+    "top",
+    "why",
+    "status",
+    "events",
+];
+pub(crate) const FOR_OBJECTS: &[&str] = &[
+    "secret",
+    "config",
+    "volume",
+    "backup",
+    "network",
+    "route",
+    "certificate",
+    "alert",
+    "token",
+    "apply",
+];
+
+pub(crate) fn is_taken_by(noun: &str) -> bool {
+    FOR_WORKLOADS.contains(&noun) || FOR_OBJECTS.contains(&noun)
+}
+
+/// Adds it to each verb that doesn't describe it itself.
+pub(super) fn add_option(command: Command) -> Command {
+    if command.get_arguments().any(|it| it.get_id() == OPTION) {
+        return command;
+    }
+    let option = Arg::new(OPTION)
+        .long(OPTION)
+        .short(Some('n').filter(|_| !counts_lines(&command)))
+        .global(true)
+        .value_name("NAME")
+        .display_order(899)
+        .help("The namespace that names and lists refer to [default: MEROS_NAMESPACE, or that of your context or token]");
+    command.arg(option).mut_subcommands(add_option)
+}
+
+/// Moves it behind the noun, since users of kubectl put it first.
+pub(super) fn move_behind_noun(root: &Command, words: &mut [OsString]) {
+    let at = skip_options(words, 0, &[root]);
+    let length = match word(words, at) {
+        "-n" | "--namespace" => 2,
+        option if option.starts_with("--namespace=") => 1,
+        _ => return,
+    };
+    let noun = skip_options(words, at + length, &[root]);
+    if let Some(words) = words.get_mut(at..=noun) {
+        words.rotate_left(length);
+    }
+}
+
+/// Spells out `-n` where its value is no number of lines, for the commands that print output. The noun is `at`.
+pub(super) fn tell_from_tail(words: &mut [OsString], at: usize, verb_at: usize) {
+    let is_of_project = word(words, at) == "compose" && !words.contains(&"exec".into());
+    if !is_of_project && [at, verb_at].iter().all(|at| word(words, *at) != "logs") {
+        return;
+    }
+    for at in at..words.len() {
+        let value = word(words, at + 1);
+        if words[at] == "-n" && value != "all" && value.starts_with(char::is_alphabetic) {
+            words[at] = "--namespace".into();
+        }
+    }
+}
+
+fn counts_lines(command: &Command) -> bool {
+    command.get_arguments().any(|it| it.get_short() == Some('n'))
+}
