@@ -35,7 +35,7 @@ use meros_proto::versions::MEROS_VERSION;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A cluster of machines as one: offers resources to frameworks, keeps apps running.
+/// Runs your apps and jobs on a cluster of Linux hosts.
 #[derive(Debug, Parser)]
 #[command(name = "meros", version = MEROS_VERSION, propagate_version = true)]
 struct Cli {

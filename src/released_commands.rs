@@ -62,7 +62,7 @@ fn backup_with_a_file_is_still_that_of_the_masters() {
 fn the_help_has_groups_and_no_old_spellings() {
     let help = crate::command().render_help().to_string();
     for (part, is_there) in [
-        ("\nWorkloads:\n  app ", true),
+        ("\nMost used:\n  dev ", true),
         ("\n  agent ", true),
         ("\n  completions ", true),
         ("\n  agents ", false),

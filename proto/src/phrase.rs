@@ -37,6 +37,8 @@ pub const FRAMEWORK_NOT_FOUND: Phrase = Phrase(&["Framework cannot be found"]);
 /// The refusal of a scheduler's call that names no stream, or one that was replaced.
 pub const STREAM_ID: Phrase = Phrase(&["stream ID", "Stream-Id"]);
 
+/// The heading of Marathon's list of faulty fields.
+pub const NOT_VALID: Phrase = Phrase(&["Object is not valid"]);
 /// The refusal of an app, pod or group by Marathon: another one has its id.
 pub const ID_TAKEN: Phrase =
     Phrase(&["already exists.", "may not have the same identifier", "may not share the same id"]);

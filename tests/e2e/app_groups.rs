@@ -75,7 +75,7 @@ async fn volumes(dev: &Dev, expected: &[f64]) {
 #[tokio::test]
 async fn the_containers_of_a_pod_share_a_volume_which_outlasts_them_if_it_is_persistent() {
     let dev = Dev::start(&["--agents", "1", "--mesos-role", "shop"]).await;
-    check(&dev.verb(&["app", "deploy", POD]).await, 0, &["ScalePod /clock", "done"]);
+    check(&dev.verb(&["app", "deploy", POD]).await, 0, &["scale /clock", "done"]);
     check(&dev.verb(&["pods"]).await, 0, &["1/1", "writer,server"]);
     let mut pod = dev.marathon.get("/v2/pods/clock").await;
     check(&dev.verb(&["pods", "remove", "clock"]).await, 0, &["done"]);

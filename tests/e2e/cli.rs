@@ -44,8 +44,9 @@ async fn apps_are_deployed_listed_shown_scaled_restarted_and_removed() {
     let shown = printed(&deployed);
     for part in [
         "  step 1/",
-        "StartApplication /group/sleeper",
-        "    TASK_RUNNING  group_sleeper.",
+        "create /group/sleeper",
+        " ready\n",
+        "    running  group_sleeper.",
         " done in ",
     ] {
         assert!(shown.contains(part), "no {part:?} in {shown}");

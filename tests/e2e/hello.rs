@@ -22,9 +22,7 @@ async fn dev_deploys_the_hello_app_and_every_instance_answers() {
     let mut dev = Dev::start(&[&example("hello.json")]).await;
     dev.process.says("Ctrl-C ends the tasks").await;
     let shown = dev.process.stdout();
-    for part in
-        ["deploying /hello\n", "  step 1/", "    TASK_RUNNING  hello.instance-", " done in "]
-    {
+    for part in ["deploying /hello\n", "  step 1/", "    running  hello.instance-", " done in "] {
         assert!(shown.contains(part), "no {part:?} in {shown}");
     }
     let (_, table) = shown.split_once("\nAPP ").expect("a table of instances");
@@ -151,7 +149,7 @@ async fn an_app_that_is_refused_ends_dev_with_the_reason() {
     let ended = Process::run(&home, &arguments).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let reason = &ended.stderr;
-    assert!(reason.contains("error: Object is not valid\n"), "{reason}");
+    assert!(reason.contains(" a change:\n"), "{reason}");
     assert!(reason.contains("must either contain one of 'cmd' or 'args'"), "{reason}");
     home.assert_nothing_left(Vec::new());
 }

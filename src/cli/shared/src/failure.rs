@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use meros_draft::Mistake;
 use meros_proto::error_code::ErrorCode;
+use meros_proto::phrase::NOT_VALID;
 use meros_sdk::http::{HttpError, StatusCode};
 use serde_json::Value;
 
@@ -66,6 +67,12 @@ impl Failure {
             Value::String(text) => failure.what.push_str(&format!(": {text}")),
             Value::Array(details) => failure.faults = details.iter().map(Fault::read).collect(),
             _ => {}
+        }
+        if NOT_VALID.begins(&failure.what) && !failure.faults.is_empty() {
+            failure.what = match failure.faults.len() {
+                1 => "this setting needs a change:".to_owned(),
+                count => format!("{count} settings need a change:"),
+            };
         }
         let locks = body["deployments"].as_array().into_iter().flatten();
         let locks: Vec<&str> = locks.filter_map(|one| one["id"].as_str()).collect();
@@ -234,7 +241,7 @@ mod tests {
         let failure = failure.name_fields(|path| (path == "/cpus").then(|| "--cpus".to_owned()));
         assert_eq!(
             failure.to_string(),
-            "Object is not valid\n  --cpus: must be a number\n  /env: bad \\u{1b}[31m; worse"
+            "2 settings need a change:\n  --cpus: must be a number\n  /env: bad \\u{1b}[31m; worse"
         );
     }
 

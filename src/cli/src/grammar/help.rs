@@ -3,48 +3,31 @@
 use clap::Command;
 
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Workloads", &["app", "pod", "group", "job", "compose", "apply", "deployment", "service"]),
     (
-        "Troubleshooting",
+        "Most used",
         &[
-            "status",
-            "why",
-            "task",
-            "logs",
-            "exec",
-            "attach",
-            "cp",
-            "port-forward",
-            "top",
-            "events",
-            "container",
+            "dev", "init", "login", "app", "compose", "job", "apply", "secret", "status", "logs",
+            "exec", "why",
         ],
     ),
-    ("Settings of workloads", &["secret", "config", "volume", "backup", "network"]),
+    (
+        "Workloads",
+        &["pod", "group", "deployment", "service", "config", "volume", "backup", "network"],
+    ),
+    ("Troubleshooting", &["task", "attach", "cp", "port-forward", "top", "events", "container"]),
     ("HTTPS", &["route", "domain", "certificate", "acme", "gateway"]),
-    ("Set-up", &["init", "join", "join-token", "leave", "host", "upgrade", "upgrade-host"]),
+    ("Hosts", &["join", "join-token", "leave", "host", "upgrade", "upgrade-host", "doctor"]),
     (
         "Cluster",
-        &[
-            "dev",
-            "master",
-            "agent",
-            "marathon",
-            "batch",
-            "alert",
-            "maintenance",
-            "plugin",
-            "doctor",
-            "debug",
-        ],
+        &["master", "agent", "marathon", "batch", "alert", "maintenance", "plugin", "debug"],
     ),
     ("Sharing resources", &["namespace", "framework", "role", "quota", "weight", "priority"]),
-    ("Users", &["login", "logout", "token", "auth"]),
+    ("Users", &["context", "logout", "token", "auth"]),
 ];
 
 const RULES: &str = "\
 `meros NOUN --help` lists the verbs; ls, rm, inspect and ps are short for list, remove, show and tasks. \
-Nouns may be singular or plural. Without a verb they list, but master, agent, marathon and gateway start the role.";
+Nouns may be singular or plural. Without a verb they list, but master, agent, marathon, batch and gateway start the role.";
 
 /// Commands that are in no group come last.
 pub(super) fn in_groups(root: Command) -> Command {

@@ -52,6 +52,8 @@ pub struct Follower {
     /// What they waited for at the last look, and all such lines that were printed.
     reasons: Vec<String>,
     printed: BTreeSet<String>,
+    /// How many instances of each app were ready at the last look.
+    ready: BTreeMap<String, u64>,
     /// How many tasks of each app have failed.
     failed: BTreeMap<String, u64>,
     progress: Progress,
@@ -72,6 +74,7 @@ impl Follower {
             apps: apps.iter().cloned().collect(),
             reasons: Vec::new(),
             printed: BTreeSet::new(),
+            ready: BTreeMap::new(),
             failed: BTreeMap::new(),
             progress,
             began: Instant::now(),
@@ -294,6 +297,7 @@ impl Follower {
         for state in &states {
             let starting = ["TASK_STAGING", "TASK_STARTING", "STAGING"];
             self.follow_pulls(state, |task| starting.contains(&text(&task["state"])));
+            self.say_readiness(state);
             for reason in state.reasons() {
                 self.add_reason(format!("{}: {}", state.id(), escape(&reason)));
             }
@@ -310,6 +314,14 @@ impl Follower {
             self.say(&format!("    hint: {}", self.way_out()));
         }
         Ok(states)
+    }
+
+    fn say_readiness(&mut self, state: &AppState) {
+        let (id, wanted) = (state.id(), state.wanted());
+        let ready = wanted.min(state.serving().count() as u64);
+        if self.ready.insert(id.to_owned(), ready).unwrap_or(0) != ready {
+            self.say(&format!("    {}: {ready} of {wanted} ready", escape(id)));
+        }
     }
 
     fn follow_pulls(&mut self, state: &AppState, may_pull: impl Fn(&Value) -> bool) {
@@ -358,7 +370,7 @@ impl Follower {
         let actions: Vec<String> = actions
             .map(|action| {
                 let app = action["pod"].as_str().unwrap_or(text(&action["app"]));
-                format!("{} {app}", text(&action["action"]))
+                format!("{} {app}", action_in_words(text(&action["action"])))
             })
             .collect();
         self.say(&format!("  step {step}/{total}  {}", escape(&actions.join(", "))));
@@ -384,13 +396,13 @@ impl Follower {
                 false => *self.failed.entry(app.to_owned()).or_default() += 1,
             }
             let last = self.failures.insert(app.to_owned(), message.to_owned());
-            if last.is_some_and(|last| last == message) {
+            if last.is_some_and(|last| last == message) && state != "TASK_FINISHED" {
                 message = "for the same reason";
             }
         }
         self.say(&format!(
             "    {}  {}  {}{}{}",
-            painted(state, colours()),
+            painted(state_in_words(state), colours()),
             super::tasks::shown_id(text(&event["taskId"])),
             text(&event["host"]),
             ports.join(","),
@@ -402,6 +414,31 @@ impl Follower {
         if self.progress == Progress::Shown {
             outln!("{line}");
         }
+    }
+}
+
+/// What an action of Marathon's plans does. An app is created without instances, and then scaled.
+fn action_in_words(action: &str) -> &str {
+    match action.trim_end_matches("Application").trim_end_matches("Pod") {
+        "Start" => "create",
+        "Scale" => "scale",
+        "Restart" => "update",
+        "Stop" => "remove",
+        _ => action,
+    }
+}
+
+fn state_in_words(state: &str) -> &str {
+    match state {
+        "TASK_STAGING" | "TASK_STARTING" => "starting",
+        "TASK_RUNNING" => "running",
+        "TASK_KILLING" => "stopping",
+        "TASK_KILLED" => "stopped",
+        "TASK_FINISHED" => "exited",
+        "TASK_FAILED" | "TASK_ERROR" | "TASK_DROPPED" => "failed",
+        "TASK_UNREACHABLE" => "unreachable",
+        "TASK_LOST" | "TASK_GONE" | "TASK_GONE_BY_OPERATOR" | "TASK_UNKNOWN" => "lost",
+        other => other,
     }
 }
 

@@ -89,8 +89,9 @@ pub fn painted(text: &str, colours: bool) -> String {
     let colour = match text {
         "TASK_RUNNING" | "running" | "active" | "yes" | "healthy" => GREEN,
         "TASK_STAGING" | "TASK_STARTING" | "TASK_KILLING" | "deploying" | "waiting"
-        | "draining" | "starting" | "paused" | "reconnecting" => YELLOW,
-        "TASK_FINISHED" | "TASK_KILLED" | "suspended" | "drained" | "deactivated" => GREY,
+        | "draining" | "starting" | "stopping" | "paused" | "reconnecting" => YELLOW,
+        "TASK_FINISHED" | "TASK_KILLED" | "stopped" | "exited" | "suspended" | "drained"
+        | "deactivated" => GREY,
         "TASK_FAILED"
         | "TASK_ERROR"
         | "TASK_LOST"
@@ -104,6 +105,8 @@ pub fn painted(text: &str, colours: bool) -> String {
         | "disk full"
         | "Docker down"
         | "unreachable"
+        | "failed"
+        | "lost"
         | "failing"
         | "silent"
         | "unhealthy" => RED,
