@@ -9,7 +9,7 @@ use std::{env, fs};
 
 use meros_agent::host_probes;
 use meros_api::masters::Masters;
-use meros_cli::{Failure, errln, join_token, outln};
+use meros_cli::{Failure, errln, join_token, login, outln};
 use meros_master::backup::RecoveryKey;
 use meros_runtime::tls::connect::{MasterConnector, is_untimely};
 use meros_runtime::tls::enrol;
@@ -433,6 +433,11 @@ impl Start<'_> {
         outln!("This host is a server of the cluster.\n");
         outln!("web UI   https://{address}");
         outln!("sign-in  with the token in {}", file.display());
+        if let Some(identity) = host::identity(Role::Master)? {
+            let fingerprint =
+                login::Authority(identity.authority().certificate.clone()).fingerprint();
+            outln!("laptop   meros login {address} --token-file - --fingerprint {fingerprint}");
+        }
         outln!("context  {context}, which commands now use\n");
         if address.ip().is_loopback() {
             errln!(

@@ -20,9 +20,9 @@ use ring::hmac::{self, HMAC_SHA256};
 /// Why a host can't join with a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BadToken {
-    #[error("its token is invalid: `meros master tokens` on a master prints valid ones")]
+    #[error("its token is invalid: `meros join-token` on a server prints valid ones")]
     Invalid,
-    #[error("its token has expired: `meros master tokens --ttl 1h` prints new ones")]
+    #[error("its token has expired: `meros join-token` on a server prints new ones")]
     Expired,
 }
 

@@ -112,7 +112,7 @@ impl fmt::Display for Invitation {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidInvitation {
-    #[error("it has the form TOKEN@HOST:PORT, as `meros master tokens` prints it")]
+    #[error("it has the form TOKEN@HOST:PORT, as `meros join-token` prints it")]
     Form,
     #[error(transparent)]
     Token(#[from] InvalidToken),

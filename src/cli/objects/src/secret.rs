@@ -61,7 +61,7 @@ pub enum Order {
         #[command(flatten)]
         quiet: Quiet,
     },
-    /// Create one from a file or standard input
+    /// Create one from a file, standard input or a variable
     Create(NewValue),
     /// Add a version, which rolls out to the apps that use it
     Update(NewValue),
@@ -90,6 +90,12 @@ pub struct NewValue {
     name: String,
     /// The file with the value; `-` or none is standard input
     file: Option<PathBuf>,
+    /// Take the value from this variable
+    #[arg(long, value_name = "VARIABLE", conflicts_with = "file")]
+    from_env: Option<String>,
+    /// The value itself. Other users of this host can read it while the command runs
+    #[arg(long, value_name = "VALUE", conflicts_with_all = ["file", "from_env"])]
+    from_literal: Option<String>,
     /// Set a label
     #[arg(short, long = "label", value_name = "KEY=VALUE")]
     labels: Vec<String>,
@@ -137,7 +143,7 @@ async fn run(kind: Kind, order: Order) -> Result<(), Failure> {
                 .await
         }
         Order::Create(new) => {
-            let body = new.body(0, BTreeMap::new())?;
+            let body = new.body(kind, 0, BTreeMap::new())?;
             let created =
                 new.place.objects(kind).put(&name_in(&new.place, &new.name), &body).await?;
             outln!("{} is created", created.key);
@@ -146,7 +152,8 @@ async fn run(kind: Kind, order: Order) -> Result<(), Failure> {
         Order::Update(new) => {
             let (objects, name) = (new.place.objects(kind), name_in(&new.place, &new.name));
             let old = objects.get(&name).await?;
-            let updated = objects.put(&name, &new.body(old.version, old.labels.clone())?).await?;
+            let updated =
+                objects.put(&name, &new.body(kind, old.version, old.labels.clone())?).await?;
             let version = Versions::of(&updated).current;
             let still = if version == Versions::of(&old).current { " still" } else { "" };
             outln!("{}{still} has version {version}", updated.key);
@@ -165,18 +172,45 @@ async fn run(kind: Kind, order: Order) -> Result<(), Failure> {
 }
 
 impl NewValue {
-    fn body(&self, version: u64, mut labels: BTreeMap<String, String>) -> Result<Value, Failure> {
+    fn body(
+        &self,
+        kind: Kind,
+        version: u64,
+        mut labels: BTreeMap<String, String>,
+    ) -> Result<Value, Failure> {
         let pairs = self.labels.iter().map(|it| it.split_once('=').unwrap_or((it, "")));
         labels.extend(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        let data = BASE64_STANDARD.encode(read_value(self.file.as_deref())?);
+        let value = match (&self.from_literal, &self.from_env) {
+            (Some(text), _) => text.clone().into_bytes(),
+            (_, Some(variable)) => std::env::var_os(variable)
+                // A value that was typed in place of the name is not repeated.
+                .ok_or_else(|| Failure::new("the variable of --from-env isn't set"))?
+                .into_encoded_bytes(),
+            _ => read_value(self.file.as_deref())?,
+        };
+        if let Some(part) = invisible_part(&value).filter(|_| kind.name == Secret::KIND.name) {
+            errln!("warning: the value {part}, which tasks get too; `printf %s VALUE` writes none");
+        }
+        let data = BASE64_STANDARD.encode(value);
         Ok(json!({"version": version, "labels": labels, "spec": {"data": data}}))
+    }
+}
+
+/// What `echo` and editors add to a password.
+fn invisible_part(value: &[u8]) -> Option<&'static str> {
+    match value {
+        [0xEF, 0xBB, 0xBF, ..] | [0xFF, 0xFE, ..] => Some("begins with a byte order mark"),
+        [line @ .., b'\n'] if !line.contains(&b'\n') => Some("ends with a line break"),
+        _ => None,
     }
 }
 
 fn read_value(file: Option<&Path>) -> Result<Vec<u8>, Failure> {
     // A value that was typed in place of the file is not repeated.
-    let failed =
-        |error: io::Error| Failure::new(format!("cannot read the file with the value: {error}"));
+    let failed = |error: io::Error| {
+        Failure::new(format!("cannot read the file with the value: {error}"))
+            .hint("--from-literal takes the value itself")
+    };
     let source: Box<dyn Read> = match file {
         Some(file) if file != Path::new("-") => {
             Box::new(std::fs::File::open(file).map_err(failed)?)

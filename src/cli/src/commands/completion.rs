@@ -61,8 +61,11 @@ fn with_names(command: Command, verb: &str, root: fn() -> Command) -> Command {
     command.mut_args(|arg| {
         let lists: &[Names] = match (verb, arg.get_id().as_str()) {
             ("volume", "to" | "agent") => &[AGENTS],
+            (_, "namespace") => &[("master", "/objects/namespaces", "", "name")],
             _ if !arg.is_positional() => return arg,
             ("volume", "name" | "names") => &[("master", "/objects/volumes", "", "name")],
+            ("secret", "name" | "names") => &[("master", "/objects/secrets", "", "name")],
+            ("config", "name" | "names") => &[("master", "/objects/configs", "", "name")],
             ("context", "name") => {
                 return arg.add(ArgValueCandidates::new(|| candidates(context::names())));
             }

@@ -17,7 +17,7 @@ use super::masters::ANSWER_BYTES_MAX;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One certificate, in DER.
-pub(crate) struct Authority(Vec<u8>);
+pub struct Authority(pub Vec<u8>);
 
 impl Authority {
     pub(crate) fn in_options(options: &Options) -> Result<Self, Failure> {
@@ -44,7 +44,7 @@ impl Authority {
     }
 
     /// The digest of join tokens, in hexadecimal, as browsers and OpenSSL show it.
-    pub(crate) fn fingerprint(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         let digest =
             base64::prelude::BASE64_URL_SAFE_NO_PAD.decode(Digest::of(&self.0).to_string());
         hex::encode(digest.unwrap_or_default())

@@ -21,7 +21,7 @@ use rustix::termios::{self, LocalModes, OptionalActions};
 use crate::context::{self, Context};
 use masters::Masters;
 
-pub(crate) use authority::Authority;
+pub use authority::Authority;
 pub(crate) use flows::redirect_uri;
 
 pub(crate) const OPTIONS: &str = "/session/options";

@@ -71,7 +71,12 @@ fn read_variables(file: &Path) -> Result<Vec<(String, String)>, Failure> {
     let lines = lines.map(|(index, line)| (index + 1, line.trim_start()));
     let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let named = lines.map(|(number, line)| {
-        (format!("--env-file {}, line {number}", file.display()), line.to_owned())
+        let place = format!("--env-file {}, line {number}", file.display());
+        let value = line.split_once('=').unwrap_or_default().1;
+        if value.starts_with(['"', '\'']) || value.contains(" #") {
+            errln!("warning: {place}: quotes and comments are part of the value, as with Docker");
+        }
+        (place, line.to_owned())
     });
     Ok(named.collect())
 }

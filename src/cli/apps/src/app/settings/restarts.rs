@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::builder::PossibleValue;
 use meros_draft::Draft;
 use meros_draft::restarts::{self, Condition};
 use meros_draft::units::duration;
@@ -9,7 +10,7 @@ use meros_draft::units::duration;
 #[derive(Debug, clap::Args)]
 pub(super) struct RestartFlags {
     /// Which ends of a task lead to a restart [default: any]
-    #[arg(long, help_heading = "Restarts", value_name = "CONDITION", value_parser = ["any", "on-failure", "none"])]
+    #[arg(long, help_heading = "Restarts", visible_alias = "restart", value_name = "CONDITION", value_parser = conditions())]
     restart_condition: Option<String>,
     /// Pause before each restart [default: 1s, growing with each failure]
     #[arg(long, help_heading = "Restarts", value_name = "TIME", value_parser = duration)]
@@ -22,11 +23,20 @@ pub(super) struct RestartFlags {
     restart_window: Option<Duration>,
 }
 
+/// The aliases are the words of `docker run`.
+fn conditions() -> [PossibleValue; 3] {
+    [
+        PossibleValue::new("any").aliases(["always", "unless-stopped"]),
+        PossibleValue::new("on-failure"),
+        PossibleValue::new("none").alias("no"),
+    ]
+}
+
 impl RestartFlags {
     pub(super) fn apply(&self, draft: &mut Draft) {
         if let Some(word) = self.restart_condition.as_deref() {
             let condition = match word {
-                "none" => Condition::Never,
+                "none" | "no" => Condition::Never,
                 "on-failure" => Condition::OnFailure,
                 _ => Condition::Always,
             };
