@@ -16,8 +16,8 @@ use meros_cli_tasks::{container, cp, exec, job, logs, port_forward, priorities, 
 
 use crate::commands::join_token;
 use crate::commands::{
-    agent, compose, debug, events, frameworks, host, maintenance, masters, plugin, roles, status,
-    upgrade, version, weights, why,
+    agent, apply, compose, debug, events, frameworks, host, maintenance, masters, plugin, roles,
+    status, upgrade, version, weights, why,
 };
 use crate::grammar::namespace::{FOR_WORKLOADS, is_taken_by};
 
@@ -31,8 +31,10 @@ pub(crate) enum Verb {
     /// Manage groups of apps and pods
     #[command(subcommand)]
     Group(app::groups::Verb),
-    /// Make apps, pods and jobs equal to their files, and show the differences
-    Apply(app::apply::Flags),
+    /// Make apps, jobs, Compose projects and other objects equal to their files
+    Apply(apply::Flags),
+    /// Show what apply would change; exits with 1 if there are differences, and with 2 if it fails
+    Diff(apply::DiffFlags),
     /// Run the services of Compose files as a group of apps
     Compose(compose::Flags),
     /// List running deployments; resume, roll back or stop one
@@ -186,7 +188,8 @@ async fn choose_namespace(line: &ArgMatches) -> Result<(), Failure> {
 
 async fn dispatch(verb: Verb) -> Result<(), Failure> {
     match verb {
-        Verb::Apply(flags) => app::apply::run(flags).await,
+        Verb::Apply(flags) => apply::run(flags).await,
+        Verb::Diff(flags) => apply::diff(flags).await,
         Verb::App(flags) => app::run(flags).await,
         Verb::Compose(flags) => compose::run(flags).await,
         Verb::Pod(verb) => app::pods::run(verb).await,

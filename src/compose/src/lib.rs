@@ -57,6 +57,6 @@ pub use networks::{Fabric, Network, Networks};
 pub use order::{Step, Work};
 pub use project::{Project, ProjectFlags, Sources};
 pub use report::Report;
-pub use search::names_files;
+pub use search::{has_project, names_files};
 pub use stack::{Selection, Stack};
 pub use values::{Content, Values};

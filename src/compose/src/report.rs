@@ -22,7 +22,7 @@ const EXTENSIONS: [&str; 8] = [
 pub(crate) type Checked<T = ()> = Result<T, String>;
 
 /// All findings, so that one run names everything that has to change.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Report {
     pub errors: Vec<String>,
     pub warnings: Vec<String>,

@@ -30,6 +30,11 @@ pub fn names_files(argument: &Path) -> bool {
     }
 }
 
+/// Whether a folder has a Compose file with one of the usual names.
+pub fn has_project(folder: &Path) -> bool {
+    in_folder(folder).is_ok()
+}
+
 /// The files in `COMPOSE_FILE`, if it names any. Relative paths begin at `folder`.
 pub(crate) fn listed(variables: &Variables, folder: &Path) -> Option<Vec<PathBuf>> {
     let separator = setting(variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(":");

@@ -9,12 +9,14 @@ const MAPS: [&str; 4] = ["env", "environment", "labels", "options"];
 /// They hold text or lists of it.
 const TEXTS: &str = "acceptedResourceRoles affinity antiAffinity app args argv cmd constraints \
     containerPath dependencies description destPath endpoint field hostPath id image jobs key name \
-    network path portName priorityClass query role user value";
+    namespace network path portName priorityClass query role user value";
 
 /// Whether a value below these keys is text, also if it looks like a number or a switch.
 pub fn is_text(keys: &[&str]) -> bool {
     match keys {
         [.., map, _] if MAPS.contains(map) => true,
+        // In an object.
+        [.., "spec", "text" | "data" | "clientId" | "ports"] => true,
         // In a pod. A job's `task.shell` is a switch.
         [.., "command", "shell"] => true,
         [.., key] => TEXTS.split_whitespace().any(|it| it == *key),
@@ -56,7 +58,7 @@ fn resolve_below(value: &mut Value, parent: &str) -> Result<(), (String, String)
 /// `None` for a field without a unit.
 fn number(parent: &str, key: &str, text: &str) -> Option<Result<f64, String>> {
     let with_unit: fn(&str) -> Result<f64, String> = match (parent, key) {
-        (_, "mem" | "disk" | "shmSize") | ("persistent", "size" | "maxSize") => mebibytes,
+        (_, "mem" | "disk" | "shmSize") | ("persistent" | "spec", "size" | "maxSize") => mebibytes,
         ("external", "size") => |text| mebibytes(text).map(|size| size / 1_024.0),
         (_, "cpus") => thousandths,
         _ if key.ends_with("Seconds") => |text| duration(text).map(|span| span.as_secs_f64()),

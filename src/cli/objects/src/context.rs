@@ -293,7 +293,7 @@ fn declare_implied(line: &ArgMatches, context: &Context) {
 
 /// Notes that a command on apps was given Marathon's address, but not the masters'.
 fn declare_masters_of_marathon(line: &ArgMatches) {
-    let nouns = ["app", "pod", "group", "apply", "compose", "deployment", "marathon"];
+    let nouns = ["app", "pod", "group", "apply", "diff", "compose", "deployment", "marathon"];
     if line.subcommand_name().is_some_and(|noun| nouns.contains(&noun))
         && let Some(default) = meros_cli_shared::arguments::default_used(line, "master")
         && let Some(marathon) = meros_cli_shared::arguments::argument::<String>(line, "marathon")

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::failure::Failure;
 use crate::json_text;
-use crate::output::terminal::escape;
+use crate::output::warnings::warn;
 
 /// A YAML file in a folder is meant for us if it has one of these keys.
 const DEFINITION_KEYS: [&str; 9] =
@@ -90,32 +90,49 @@ impl fmt::Display for Source {
     }
 }
 
-/// Folders often have YAML for other tools too, which is passed over.
+impl File {
+    /// Folders often have YAML for other tools too.
+    pub fn is_for_us(&self, path: &Path) -> bool {
+        !is_yaml(path) || self.documents.iter().any(|it| defines(&it.0))
+    }
+}
+
 fn read_folder(folder: &Path) -> Result<Vec<File>, Failure> {
-    let unreadable = |error| Failure::new(format!("read {}: {error}", folder.display()));
-    let entries = fs::read_dir(folder).map_err(unreadable)?.map(|entry| Ok(entry?.path()));
-    let mut paths = entries.collect::<std::io::Result<Vec<_>>>().map_err(unreadable)?;
-    paths.retain(|path| is_yaml(path) || has_extension(path, "json"));
-    paths.sort();
     let mut files = Vec::new();
-    for path in paths {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
+    for path in entries(folder)?.into_iter().filter(|path| is_data_name(path)) {
         // Their tags can't be read as data.
-        let is_compose =
-            is_yaml(&path) && name.trim_start_matches("docker-").starts_with("compose.");
-        let file = if is_compose { None } else { Some(read_file(&path)?) };
-        match file.filter(|it| !is_yaml(&path) || it.documents.iter().any(|it| defines(&it.0))) {
+        let file = if is_compose_name(&path) { None } else { Some(read_file(&path)?) };
+        match file.filter(|it| it.is_for_us(&path)) {
             Some(file) => files.push(file),
             None => warn(&format!("{}: is skipped: it has no app, pod or job", path.display())),
         }
     }
-    match files.is_empty() {
-        true => Err(Failure::new(format!(
-            "{} holds no .json file, and no .yaml file with definitions",
-            folder.display()
-        ))),
-        false => Ok(files),
-    }
+    if files.is_empty() { Err(empty_folder(folder)) } else { Ok(files) }
+}
+
+/// Sorted by name.
+pub fn entries(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let unreadable = |error| Failure::new(format!("read {}: {error}", folder.display()));
+    let entries = fs::read_dir(folder).map_err(unreadable)?.map(|entry| Ok(entry?.path()));
+    let mut paths = entries.collect::<std::io::Result<Vec<_>>>().map_err(unreadable)?;
+    paths.sort();
+    Ok(paths)
+}
+
+pub fn empty_folder(folder: &Path) -> Failure {
+    Failure::new(format!(
+        "{} holds no .json file, and no .yaml file with definitions",
+        folder.display()
+    ))
+}
+
+pub fn is_data_name(path: &Path) -> bool {
+    is_yaml(path) || has_extension(path, "json")
+}
+
+pub fn is_compose_name(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    is_yaml(path) && name.trim_start_matches("docker-").starts_with("compose.")
 }
 
 fn defines(value: &Value) -> bool {
@@ -143,7 +160,7 @@ fn compose_file(file: &str) -> Failure {
 
 const STANDARD_INPUT: &str = "standard input";
 
-fn read_file(path: &Path) -> Result<File, Failure> {
+pub fn read_file(path: &Path) -> Result<File, Failure> {
     let mut bytes = Vec::new();
     let (name, read) = match path == "-" {
         true => (STANDARD_INPUT.to_owned(), std::io::stdin().read_to_end(&mut bytes)),
@@ -184,10 +201,6 @@ fn is_yaml(path: &Path) -> bool {
 
 fn has_extension(path: &Path, wanted: &str) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case(wanted))
-}
-
-fn warn(text: &str) {
-    errln!("warning: {}", escape(text));
 }
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
 //! The verbs that all kinds of cluster objects share.
 
+use std::time::Duration;
+
 use meros_objects::kinds::namespace::Namespace;
-use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
+use meros_objects::{DEFAULT_NAMESPACE, Key, Kind, Object, Spec};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use crate::client::addresses::Cluster;
 use crate::client::api::Api;
@@ -15,6 +18,9 @@ use crate::output::listing::Quiet;
 use crate::output::numbers::age_of;
 use crate::output::table::Table;
 
+/// Frameworks release their claims just after the last task has ended.
+pub const RELEASE_WAIT_MAX: Duration = Duration::from_secs(10);
+const RELEASE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Names the part of the cluster that uses one of its own objects.
 const SYSTEM_COLUMN: (&str, &str) = ("SYSTEM", "/status/system");
 
@@ -48,6 +54,11 @@ pub struct Objects {
 impl Objects {
     pub fn new(master: &str, kind: Kind, namespace: Option<String>) -> Self {
         Self { master: Api::master(master), kind, namespace }
+    }
+
+    /// Those in the namespace of `key`.
+    pub fn beside(master: &str, kind: Kind, key: &Key) -> Self {
+        Self::new(master, kind, kind.is_namespaced.then(|| key.namespace.clone()))
     }
 
     /// Prints a table, or `none`.
@@ -85,6 +96,13 @@ impl Objects {
 
     pub async fn get(&self, name: &str) -> Result<Object, Failure> {
         self.master.get(&self.path_of(name)?).await
+    }
+
+    pub async fn find(&self, name: &str) -> Result<Option<Object>, Failure> {
+        match self.get(name).await {
+            Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(None),
+            object => object.map(Some),
+        }
     }
 
     /// Waits until `find` has a result for the object, also through a failover.
@@ -158,6 +176,21 @@ impl Objects {
     /// Removes one without a word.
     pub async fn delete(&self, name: &str) -> Result<(), Failure> {
         self.master.call(Method::DELETE, &self.path_of(name)?, None).await.map(drop)
+    }
+
+    /// The same for one that may be gone already, or in use until `deadline`.
+    pub async fn delete_once_released(&self, name: &str, deadline: Instant) -> Result<(), Failure> {
+        loop {
+            match self.delete(name).await {
+                Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => return Ok(()),
+                Err(failure)
+                    if failure.has_status(StatusCode::CONFLICT) && Instant::now() < deadline =>
+                {
+                    sleep(RELEASE_LOOK_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
     }
 
     fn path_of(&self, name: &str) -> Result<String, Failure> {

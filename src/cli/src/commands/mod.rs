@@ -1,6 +1,7 @@
 //! One module for each command, with its arguments and its output.
 
 pub(crate) mod agent;
+pub(crate) mod apply;
 pub mod completion;
 pub(crate) mod compose;
 pub(crate) mod debug;

@@ -12,7 +12,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Workloads",
-        &["pod", "group", "deployment", "service", "config", "volume", "backup", "network"],
+        &["diff", "pod", "group", "deployment", "service", "config", "volume", "backup", "network"],
     ),
     ("Troubleshooting", &["task", "attach", "cp", "port-forward", "top", "events", "container"]),
     ("HTTPS", &["route", "domain", "certificate", "acme", "gateway"]),

@@ -38,6 +38,7 @@ pub(crate) const FOR_OBJECTS: &[&str] = &[
     "alert",
     "token",
     "apply",
+    "diff",
 ];
 
 pub(crate) fn is_taken_by(noun: &str) -> bool {

@@ -1,101 +1,114 @@
-//! `meros apply`: makes apps, pods and jobs equal to their files. All are checked before any is changed.
+//! The part of `meros apply` for apps, pods and jobs, and the previews of their changes.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use meros_api::previews::{self, Preview};
-use meros_cli_shared::client::addresses::BatchAddress;
+use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::documents::Source;
+use meros_cli_shared::cluster::deployment::{RUNNING, affected};
+use meros_cli_shared::documents::{File, Source};
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::output::table;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::job;
 use meros_draft::json::{items, text};
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Definitions;
 use super::change::{Change, ChangeRequest};
 
-#[derive(Debug, clap::Args)]
-pub struct Flags {
-    /// YAML or JSON files or folders of them, with apps, pods, groups or jobs; `-` reads standard input
-    #[arg(short, long = "file", required = true, num_args = 1.., value_name = "FILE")]
-    files: Vec<PathBuf>,
-    /// Only check the files and print the differences
-    #[arg(long)]
-    dry_run: bool,
-    #[command(flatten)]
-    change: Change,
-    #[command(flatten)]
-    batch: BatchAddress,
+/// The apps, pods and jobs of files.
+pub struct Workloads {
+    /// What is sent to Marathon together, and where to.
+    requests: Vec<(String, Definitions)>,
+    jobs: Vec<(Source, Value)>,
 }
 
-type Job = (Source, Value);
+impl Workloads {
+    pub fn of(files: Vec<File>) -> Result<Self, Failure> {
+        let mut definitions = Definitions::with_jobs(files)?;
+        let jobs = parents_first(definitions.take_jobs())?;
+        Ok(Self { requests: definitions.requests().collect(), jobs })
+    }
 
-pub async fn run(Flags { files, dry_run, change, batch }: Flags) -> Result<(), Failure> {
-    let (marathon, batch) = (Api::marathon(&change.cluster.marathon), batch.api());
-    namespace::require(&change.cluster.master).await?;
-    let mut definitions = Definitions::read_with_jobs(&files)?;
-    let jobs = parents_first(definitions.take_jobs())?;
-    let requests: Vec<_> = definitions.requests().collect();
+    /// Also those of pods.
+    pub fn app_ids(&self) -> Vec<String> {
+        self.requests.iter().flat_map(|(_, apps)| apps.ids()).collect()
+    }
 
-    let mut changes = Vec::new();
-    for (path, apps) in &requests {
-        let path =
-            if path.starts_with("/v2/pods") { "/v2/preview/pods" } else { "/v2/preview/apps" };
-        match preview(&marathon, path, &apps.to_body(), &|path| apps.locate(path)).await {
-            Ok(found) => changes.extend(found),
-            Err(failure) => {
-                return Err(super::collision::explain(&marathon, failure, path, &apps.ids()).await);
+    pub fn job_ids(&self) -> Vec<String> {
+        self.jobs.iter().map(|(_, job)| text(&job["id"]).to_owned()).collect()
+    }
+
+    /// Has the frameworks check all of them. Returns the differences.
+    pub async fn preview(
+        &self,
+        cluster: &Cluster,
+        batch: &Api,
+    ) -> Result<Vec<previews::Change>, Failure> {
+        let (marathon, mut changes) = (Api::marathon(&cluster.marathon), Vec::new());
+        for (path, apps) in &self.requests {
+            let path =
+                if path.starts_with("/v2/pods") { "/v2/preview/pods" } else { "/v2/preview/apps" };
+            match preview(&marathon, path, &apps.to_body(), &|path| apps.locate(path)).await {
+                Ok(found) => changes.extend(found),
+                Err(failure) => {
+                    return Err(
+                        super::collision::explain(&marathon, failure, path, &apps.ids()).await
+                    );
+                }
             }
-        }
-        if dry_run {
             marathon.print_warnings(&|path| apps.locate(path));
         }
-    }
-    let mut planned = BTreeSet::new();
-    for (source, job) in &jobs {
-        let new_parents = parents(job)
-            .filter(|id| planned.contains(id))
-            .map(|id| format!("planned={}", utf8_percent_encode(id, NON_ALPHANUMERIC)));
-        let (id, path) = (
-            text(&job["id"]),
-            format!("/v1/batch/preview?{}", Vec::from_iter(new_parents).join("&")),
-        );
-        let found = preview(&batch, &path, job, &|path| Some(source.field(id, path))).await?;
-        planned.extend(found.iter().filter(|it| it.action == "create").map(|_| id));
-        changes.extend(found);
-    }
-    match change.format.is_data() {
-        true => change.format.print(&json!({"changes": changes})),
-        false => print(&changes, dry_run),
-    }
-    if dry_run {
-        return Ok(());
+        let mut planned = BTreeSet::new();
+        for (source, job) in &self.jobs {
+            let new_parents = parents(job)
+                .filter(|id| planned.contains(id))
+                .map(|id| format!("planned={}", utf8_percent_encode(id, NON_ALPHANUMERIC)));
+            let (id, path) = (
+                text(&job["id"]),
+                format!("/v1/batch/preview?{}", Vec::from_iter(new_parents).join("&")),
+            );
+            let locate = |path: &str| Some(source.field(id, path));
+            let found = preview(batch, &path, job, &locate).await?;
+            batch.print_warnings(&locate);
+            planned.extend(found.iter().filter(|it| it.action == "create").map(|_| id));
+            changes.extend(found);
+        }
+        Ok(changes)
     }
 
-    for (_, job) in &jobs {
-        batch.call(Method::PUT, &job::job_path(text(&job["id"])), Some(job)).await?;
+    /// Whether a deployment of one of the apps runs, or may do so.
+    pub async fn are_deploying(&self, cluster: &Cluster) -> bool {
+        let ids = BTreeSet::from_iter(self.app_ids());
+        let has_one =
+            |running: Value| items(&running).flat_map(affected).any(|id| ids.contains(id));
+        !ids.is_empty() && Api::marathon(&cluster.marathon).get(RUNNING).await.map_or(true, has_one)
     }
-    // Unchanged apps too, so that the exit code says whether they run.
-    for (path, apps) in requests {
-        let (path, name_field) = (path + "?partialUpdate=false", &|path: &str| apps.locate(path));
-        change
-            .clone()
-            .make(ChangeRequest {
+
+    pub async fn store_jobs(&self, batch: &Api) -> Result<(), Failure> {
+        for (_, job) in &self.jobs {
+            batch.call(Method::PUT, &job::job_path(text(&job["id"])), Some(job)).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends unchanged apps too, so that the result says whether they run.
+    pub async fn deploy(&self, change: &Change) -> Result<(), Failure> {
+        for (path, apps) in &self.requests {
+            let request = ChangeRequest {
                 method: Method::PUT,
-                path,
+                path: format!("{path}?partialUpdate=false"),
                 body: Some(apps.to_body()),
                 apps: apps.ids(),
-                name_field,
-            })
-            .await?;
+                name_field: &|path| apps.locate(path),
+            };
+            change.clone().make(request).await?;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 pub async fn preview(
@@ -120,7 +133,7 @@ fn parents(job: &Value) -> impl Iterator<Item = &str> {
     items(&job["after"]["jobs"]).map(text)
 }
 
-fn parents_first(mut open: Vec<Job>) -> Result<Vec<Job>, Failure> {
+pub fn parents_first<T>(mut open: Vec<(T, Value)>) -> Result<Vec<(T, Value)>, Failure> {
     let mut sorted = Vec::new();
     while !open.is_empty() {
         let ids: BTreeSet<String> =

@@ -36,7 +36,7 @@ pub struct Change {
     #[arg(long, value_name = "TIME", value_parser = spans::parse_typed, default_value = "2s")]
     monitor: Duration,
     #[command(flatten)]
-    pub(crate) confirmation: Confirmation,
+    pub confirmation: Confirmation,
     #[command(flatten)]
     pub cluster: Cluster,
     #[command(flatten)]
@@ -63,6 +63,21 @@ impl ChangeRequest<'_> {
 }
 
 impl Change {
+    /// For a command that only previews.
+    pub fn with_defaults(cluster: Cluster, format: Format) -> Self {
+        let (timeout, monitor, confirmation) = Default::default();
+        Self {
+            force: false,
+            no_wait: false,
+            is_quiet: false,
+            timeout,
+            monitor,
+            confirmation,
+            cluster,
+            format,
+        }
+    }
+
     /// Whether the apps run once [`Self::make`] has succeeded.
     pub fn waits(&self) -> bool {
         !self.no_wait
@@ -90,7 +105,7 @@ impl Change {
         self.force
     }
 
-    pub(super) fn forced(self) -> Self {
+    pub fn forced(self) -> Self {
         Self { force: true, ..self }
     }
 

@@ -39,7 +39,7 @@ impl Definitions {
     /// # Errors
     /// The first file that can't be read or has no apps, a job, or an id that is defined twice.
     pub fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
-        let all = Self::read_with_jobs(paths)?;
+        let all = Self::with_jobs(documents::read(paths)?)?;
         match all.apps.iter().find(|it| it.is_job()) {
             Some(job) => Err(job
                 .source
@@ -50,9 +50,9 @@ impl Definitions {
     }
 
     /// The same with jobs.
-    pub(super) fn read_with_jobs(paths: &[PathBuf]) -> Result<Self, Failure> {
+    pub(super) fn with_jobs(files: Vec<documents::File>) -> Result<Self, Failure> {
         let mut all = Self::default();
-        for file in documents::read(paths)? {
+        for file in files {
             let mut reader = Reader { all: &mut all, count: 0 };
             for (value, source) in file.documents {
                 reader.add(value, &source, "/", &[])?;

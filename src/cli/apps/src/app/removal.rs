@@ -35,8 +35,15 @@ pub(super) async fn run(scope: Scope, names: &[String], change: Change) -> Resul
             }
         }
         confirm_data_loss(&change, members.iter().map(|it| &it.definition))?;
-        all.push((found, Vec::from_iter(members.into_iter().map(|it| it.id))));
+        all.push(found);
     }
+    remove(&all, change).await
+}
+
+/// Asks no question.
+pub async fn remove(all: &[Found], change: Change) -> Result<(), Failure> {
+    let ids = |found: &Found| Vec::from_iter(found.members().into_iter().map(|it| it.id));
+    let all = Vec::from_iter(all.iter().map(|found| (found, ids(found))));
     let everything = Vec::from_iter(all.iter().flat_map(|(_, ids)| ids).map(String::as_str));
     let mut removed: Vec<&Path> = Vec::new();
     for (found, apps) in &all {
@@ -118,7 +125,7 @@ pub(super) async fn confirm_override(
 }
 
 /// The persistent volumes of an app or pod, as `data (500 MiB)`.
-pub(super) fn persistent_volumes(definition: &Value) -> Vec<String> {
+pub fn persistent_volumes(definition: &Value) -> Vec<String> {
     let all = items(&definition["container"]["volumes"]).chain(items(&definition["volumes"]));
     all.filter(|volume| volume["persistent"].is_object())
         .map(|volume| {

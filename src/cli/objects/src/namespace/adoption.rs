@@ -17,6 +17,21 @@ use super::namespaces;
 
 const ADOPT: &str = "--adopt takes it over, and shows first what restarts";
 
+/// Fails if a new namespace would give its members what has its name already.
+pub async fn refuse_takeover(name: &str, addresses: Addresses<'_>) -> Result<(), Failure> {
+    check_unused(name, &Contents::of(name, addresses).await?)
+        .map_err(|it| it.hint(format!("`meros namespace create {name} --adopt` does that")))
+}
+
+fn check_unused(name: &str, contents: &Contents) -> Result<(), Failure> {
+    match &contents.summary()[..] {
+        [] => Ok(()),
+        found => {
+            Err(Failure::new(format!("the namespace {name} would take over {}", found.join(", "))))
+        }
+    }
+}
+
 /// With `is_partial`, what would leave objects behind doesn't stop the adoption of the rest. A later call goes on.
 pub(super) async fn create(
     name: &str,
@@ -50,12 +65,8 @@ pub(super) async fn create(
         moved.retain(|it| !held_back.contains(text(&it.1["id"])));
         preview(name, existing.as_ref().unwrap_or(spec), &contents, &moved)?;
         confirmation.require(&format!("the members of {name} will own all that has this name"))?;
-    } else if let found @ [_, ..] = &contents.summary()[..] {
-        return Err(Failure::new(format!(
-            "the namespace {name} would take over {}",
-            found.join(", ")
-        ))
-        .hint(ADOPT));
+    } else {
+        check_unused(name, &contents).map_err(|it| it.hint(ADOPT))?;
     }
     for failure in &contents.failures {
         errln!("warning: apps or jobs with this name may exist: {}", failure.what());

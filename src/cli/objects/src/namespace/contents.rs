@@ -11,7 +11,7 @@ use serde_json::Value;
 const BATCH_NAMES: [&str; 3] = ["batch", "chronos", "metronome"];
 
 /// Where the roles are.
-pub(super) type Addresses<'a> = (&'a Cluster, &'a BatchAddress);
+pub type Addresses<'a> = (&'a Cluster, &'a BatchAddress);
 
 #[derive(Default)]
 pub(super) struct Contents {

@@ -27,6 +27,9 @@ use serde_json::{Value, json};
 use crate::quota;
 use settings::Settings;
 
+pub use adoption::refuse_takeover;
+pub use contents::Addresses;
+
 /// Subcommands of `meros namespace`.
 #[derive(Debug, Subcommand)]
 pub enum Order {

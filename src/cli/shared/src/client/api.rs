@@ -20,7 +20,7 @@ use super::front::Implied;
 use super::learned::MastersOfMarathon;
 use super::servers::{Request, SendError, Servers, code_of, is_loopback};
 use crate::failure::Failure;
-use crate::output::terminal::escape;
+use crate::output::warnings::warn;
 
 /// One role's HTTP API.
 pub struct Api {
@@ -236,7 +236,7 @@ impl Api {
             let named = warning
                 .split_once(": ")
                 .and_then(|(path, text)| Some(format!("{}: {text}", name(path)?)));
-            errln!("warning: {}", escape(&named.unwrap_or(warning)));
+            warn(&named.unwrap_or(warning));
         }
     }
 

@@ -9,7 +9,7 @@ use super::terminal::escape;
 use crate::failure::Failure;
 
 /// The option `--yes`.
-#[derive(Debug, Clone, Copy, clap::Args)]
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub struct Confirmation {
     /// Don't ask for confirmation
     #[arg(short, long)]

@@ -11,4 +11,5 @@ pub mod numbers;
 pub mod raw;
 pub mod table;
 pub mod terminal;
+pub mod warnings;
 pub mod watch;

@@ -31,6 +31,8 @@ pub(super) struct ChangeFlags {
     /// Also remove services with persistent volumes, and delete their data. `down` deletes the named volumes too
     #[arg(short, long)]
     pub(super) volumes: bool,
+    #[arg(skip)]
+    pub(super) hides_changes: bool,
     #[command(flatten)]
     pub(super) change: Change,
 }
@@ -163,11 +165,19 @@ impl ChangeFlags {
         members.map(removal).collect()
     }
 
-    pub(super) fn print(&self, removals: &[Removal<'_>], changes: Vec<previews::Change>) {
+    /// Returns what it prints.
+    pub(super) fn print(
+        &self,
+        removals: &[Removal<'_>],
+        changes: Vec<previews::Change>,
+    ) -> Vec<previews::Change> {
         let removed = removals.iter().map(|it| {
             previews::Change::new(it.id, if it.keeps_data { "suspend" } else { "remove" }, None)
         });
         let mut all = Vec::from_iter(removed.chain(changes));
+        if self.hides_changes {
+            return all;
+        }
         if self.change.format.is_data() {
             self.change.format.print(&json!({"changes": all}));
         } else {
@@ -179,6 +189,7 @@ impl ChangeFlags {
         for Removal { id, .. } in removals.iter().filter(|it| it.keeps_data) {
             errln!("{id} keeps its persistent volumes; --volumes deletes them");
         }
+        all
     }
 
     async fn unlocking(&self, removals: &[Removal<'_>]) -> Change {

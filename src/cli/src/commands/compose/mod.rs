@@ -4,6 +4,7 @@
 //!
 //! Invariant: nothing changes before all apps and jobs have passed their framework's validation.
 
+pub(super) mod applied;
 mod changes;
 mod docker_volumes;
 mod exec;
@@ -15,7 +16,7 @@ mod orphans;
 mod projects;
 mod running;
 mod up;
-mod values;
+pub(super) mod values;
 mod volumes;
 
 use std::path::PathBuf;
@@ -155,7 +156,7 @@ pub(crate) async fn run(Flags { mut shared, verb }: Flags) -> Result<(), Failure
                 Err(_) => Deployed::default(),
             };
             let stack = shared.stack(&project, &selection, &deployed, report)?;
-            up::run(stack, running?, &batch, &up, flags).await
+            up::run(stack, running?, &batch, &up, flags).await.map(drop)
         }
         Verb::Down { operands, flags, .. } => {
             let running = shared.running(&operands, &flags.change.cluster, &batch).await?;
@@ -217,9 +218,7 @@ impl Operands {
 impl Shared {
     fn sources(&self, Operands { operands }: &Operands) -> Result<Sources, Failure> {
         let files = self.file.iter().chain(operands.iter().filter(|it| names_files(it)));
-        let shell = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        Sources::read(&Vec::from_iter(files.cloned()), &self.project, shell.collect())
+        Sources::read(&Vec::from_iter(files.cloned()), &self.project, shell_variables().collect())
             .map_err(Failure::new)
     }
 
@@ -254,6 +253,11 @@ impl Shared {
         let stack = Stack::of(project, selection, deployed, &mut report);
         finish(report, self.strict).map(|()| stack)
     }
+}
+
+fn shell_variables() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
 }
 
 /// Prints the warnings, and fails if there are errors. With `strict`, warnings are errors.

@@ -1,5 +1,6 @@
 //! The cluster networks of a project: created by `up`. `down` removes them with its other objects.
 
+use meros_api::previews::Change;
 use meros_cli_shared::cluster::joining;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::{Objects, namespace_of};
@@ -60,9 +61,13 @@ impl Pending {
     }
 
     /// A line for each.
-    pub(super) fn changes(&self) -> impl Iterator<Item = String> {
+    pub(super) fn changes(&self) -> impl Iterator<Item = Change> {
         self.networks.iter().map(|(name, body)| {
-            format!("{} network {name}", if body["version"] == 0 { "create" } else { "update" })
+            Change::new(
+                &format!("network {name}"),
+                if body["version"] == 0 { "create" } else { "update" },
+                None,
+            )
         })
     }
 

@@ -32,7 +32,7 @@ use super::values::Stored;
 /// How often health is read while Marathon's events are out of reach.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct UpFlags {
     /// Remove services that are no longer in the files
@@ -50,6 +50,12 @@ pub(super) struct UpFlags {
     /// If Docker has a volume of the project on several agents, use the data on this one. May be repeated
     #[arg(long, value_name = "AGENT")]
     volumes_on: Vec<String>,
+}
+
+impl UpFlags {
+    pub(super) fn pruning_if(prune: bool) -> Self {
+        Self { prune, ..Self::default() }
+    }
 }
 
 /// What the frameworks say to a project.
@@ -73,13 +79,14 @@ struct Start<'a> {
     waits_for_all: bool,
 }
 
+/// Returns the differences.
 pub(super) async fn run(
     mut stack: Stack,
     mut before: Running,
     batch: &Api,
     up: &UpFlags,
     flags: ChangeFlags,
-) -> Result<(), Failure> {
+) -> Result<Vec<previews::Change>, Failure> {
     let marathon = Api::marathon(&flags.change.cluster.marathon);
     if let (Some(job), Some(failure)) = (stack.jobs.first(), before.jobs.failure.take()) {
         return Err(failure.hint(format!(
@@ -104,7 +111,12 @@ pub(super) async fn run(
         }
         found => found?,
     };
-    let lines = networks.changes().chain(volumes.changes());
+    let mut differences = Vec::from_iter(networks.changes().chain(values.changes(&stack)));
+    let lines = networks
+        .changes()
+        .filter(|_| !flags.hides_changes)
+        .map(|it| format!("{} {}", it.action, it.id));
+    let lines = lines.chain(volumes.changes());
     lines.filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
     if !flags.dry_run {
         networks.store(&flags.change.cluster.master).await?;
@@ -114,7 +126,7 @@ pub(super) async fn run(
         if !stored.is_empty() {
             checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
         }
-    } else if !stack.values.is_empty() {
+    } else if !stack.values.is_empty() && !flags.hides_changes {
         errln!(
             "the values of secrets and configs aren't compared: one that differs also updates its services"
         );
@@ -122,10 +134,10 @@ pub(super) async fn run(
     let (stack, Preview { definitions, changes, changes_apps }) = (&stack, checked);
     let locate = |path: &str| stack.locate(path);
     let changed = changes.iter().map(|it| it.id.clone()).collect();
-    flags.print(&removals, changes);
+    differences.extend(flags.print(&removals, changes));
     if flags.dry_run {
         marathon.print_warnings(&locate);
-        return Ok(());
+        return Ok(differences);
     }
     // First, because a renamed service needs the ports of its predecessor.
     flags.remove(batch, &removals).await?;
@@ -143,7 +155,7 @@ pub(super) async fn run(
         batch,
         waits_for_all: up.wait,
     };
-    start.all_steps().await
+    start.all_steps().await.map(|()| differences)
 }
 
 /// Has the frameworks check all definitions, and compare them with what they have.

@@ -5,21 +5,19 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use meros_api::previews::Change;
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::objects::{Objects, namespace_of};
+use meros_cli_shared::objects::{Objects, RELEASE_WAIT_MAX, namespace_of};
 use meros_compose::Stack;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::secret::{Config, Secret, Versions};
 use meros_objects::{Kind, Object, Spec};
 use meros_sdk::http::StatusCode;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// The label of an object that names its project's group.
-pub(super) const PROJECT: &str = "MEROS_COMPOSE_PROJECT";
-/// Frameworks release their claims just after the last task has ended.
-const RELEASE_WAIT_MAX: Duration = Duration::from_secs(10);
-const RELEASE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const PROJECT: &str = "MEROS_COMPOSE_PROJECT";
 
 /// What the cluster has of a project's values.
 pub(super) struct Stored<'a> {
@@ -36,10 +34,7 @@ impl<'a> Stored<'a> {
             stored.namespace = namespace_of(master, &stack.id).await?;
         }
         for (kind, name) in stack.values.keys() {
-            let object = match stored.objects(kind).get(name).await {
-                Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => continue,
-                object => object?,
-            };
+            let Some(object) = stored.objects(kind).find(name).await? else { continue };
             if object.labels.get(PROJECT) != Some(&stack.id) {
                 return Err(Failure::new(format!(
                     "the {} exists, and is not from this project",
@@ -51,6 +46,23 @@ impl<'a> Stored<'a> {
         }
         stored.name_versions(stack);
         Ok(stored)
+    }
+
+    /// Those that are new or differ. Of a stored secret only the size is known.
+    pub(super) fn changes(&self, stack: &Stack) -> Vec<Change> {
+        let changes = stack.values.iter().filter_map(|(key @ (kind, name), value)| {
+            let is_equal = |old: &Object| match old.spec["data"].as_str() {
+                Some(data) => data == BASE64_STANDARD.encode(&value.0),
+                None => Versions::of(old).get(None).is_some_and(|it| it.bytes == value.0.len()),
+            };
+            let action = match self.found.get(key) {
+                Some(old) if is_equal(old) => return None,
+                Some(_) => "update",
+                None => "create",
+            };
+            Some(Change::new(&format!("{kind} {name}"), action, None))
+        });
+        changes.collect()
     }
 
     /// Stores the values, and has the definitions name the new versions. Returns a line for each that differed.
@@ -124,19 +136,11 @@ pub(super) async fn remove(
 ) -> Result<(), Failure> {
     let deadline = Instant::now() + if waits { RELEASE_WAIT_MAX } else { Duration::ZERO };
     for (kind, Object { key, .. }) in all {
-        let objects = Objects::new(master, *kind, Some(key.namespace.clone()));
-        while let Err(failure) = objects.delete(&key.name).await {
-            if failure.has_status(StatusCode::NOT_FOUND) {
-                break;
-            }
-            if !failure.has_status(StatusCode::CONFLICT) {
-                return Err(failure);
-            }
-            if Instant::now() >= deadline {
+        match Objects::beside(master, *kind, key).delete_once_released(&key.name, deadline).await {
+            Err(failure) if failure.has_status(StatusCode::CONFLICT) => {
                 errln!("warning: the {key} stays until the next `down`: {}", failure.what());
-                break;
             }
-            sleep(RELEASE_LOOK_INTERVAL).await;
+            result => result?,
         }
     }
     Ok(())
