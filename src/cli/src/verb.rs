@@ -16,8 +16,8 @@ use meros_cli_tasks::{container, cp, exec, job, logs, port_forward, priorities, 
 
 use crate::commands::join_token;
 use crate::commands::{
-    agent, apply, compose, debug, events, frameworks, host, maintenance, masters, plugin, roles,
-    status, upgrade, version, weights, why,
+    agent, apply, compose, debug, events, export, frameworks, host, maintenance, masters, plugin,
+    roles, status, upgrade, version, weights, why,
 };
 use crate::grammar::namespace::{FOR_WORKLOADS, is_taken_by};
 
@@ -35,6 +35,8 @@ pub(crate) enum Verb {
     Apply(apply::Flags),
     /// Show what apply would change; exits with 1 if there are differences, and with 2 if it fails
     Diff(apply::DiffFlags),
+    /// Print apps, jobs and other objects as YAML for apply, without defaults and secret values
+    Export(export::Flags),
     /// Run the services of Compose files as a group of apps
     Compose(compose::Flags),
     /// List running deployments; resume, roll back or stop one
@@ -190,6 +192,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Apply(flags) => apply::run(flags).await,
         Verb::Diff(flags) => apply::diff(flags).await,
+        Verb::Export(flags) => export::run(flags).await,
         Verb::App(flags) => app::run(flags).await,
         Verb::Compose(flags) => compose::run(flags).await,
         Verb::Pod(verb) => app::pods::run(verb).await,

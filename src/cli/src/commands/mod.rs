@@ -6,6 +6,7 @@ pub mod completion;
 pub(crate) mod compose;
 pub(crate) mod debug;
 pub(crate) mod events;
+pub(crate) mod export;
 pub(crate) mod frameworks;
 pub(crate) mod host;
 pub mod join_token;

@@ -26,6 +26,7 @@ pub(crate) const FOR_WORKLOADS: &[&str] = &[
     "why",
     "status",
     "events",
+    "export",
 ];
 pub(crate) const FOR_OBJECTS: &[&str] = &[
     "secret",

@@ -48,10 +48,13 @@ impl Format {
     }
 
     fn yaml(self, value: &Value) -> Option<String> {
-        // JSON is also YAML.
-        let text = || serde_saphyr::to_string(value).unwrap_or_else(|_| format!("{value}\n"));
-        (self.output == Output::Yaml).then(|| format!("---\n{}", text()))
+        (self.output == Output::Yaml).then(|| format!("---\n{}", yaml(value)))
     }
+}
+
+pub fn yaml(value: &Value) -> String {
+    // JSON is also YAML.
+    serde_saphyr::to_string(value).unwrap_or_else(|_| format!("{value}\n"))
 }
 
 /// Prints JSON, indented.
