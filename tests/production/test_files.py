@@ -1,0 +1,187 @@
+"""A team's apps and objects in files: `apply`, `diff` and `export`, with a member's token on two hosts."""
+
+from __future__ import annotations
+
+import re
+
+from cluster import MEROS, ROOT, SETUP, wait_until_ready
+from hosts import shell
+from test_hosts import OPTIONS, WithDatabase
+from test_setup import eventually, meros, tasks
+
+TEAM = """
+kind: domain
+name: shop.test
+spec: {namespace: shop}
+---
+kind: namespace
+name: shop
+spec: {quota: {cpus: 4, mem: 4g}, ports: [8000-8099, 9000], defaultTask: {cpus: 0.1, mem: 64m}}
+"""
+WEB = """
+id: web
+constraints: [[hostname, IS, 10.0.0.1]]
+container:
+  docker: {image: busybox}
+  portMappings: [{containerPort: 80}]
+routes: [{domains: [www.shop.test]}]
+cmd: mkdir /www; echo $PAGE $RELEASE >/www/index.html; exec httpd -f -h /www
+env: {PAGE: {secret: page}, RELEASE: one}
+secrets: {page: {source: page}}
+taskKillGracePeriodSeconds: 0
+"""
+DATABASE = """
+id: db
+constraints: [[hostname, IS, 10.0.0.2]]
+container:
+  docker: {image: redis}
+  volumes: [{containerPath: /data, mode: RW, external: {provider: meros, name: data}}]
+---
+{kind: volume, name: data, spec: {size: 100m, mode: single-writer}}
+---
+id: fill
+task:
+  docker: {image: redis}
+  constraints: [[hostname, IS, 10.0.0.1]]
+  cmd: redis-cli -h db set order bicycle && redis-cli -h db save
+---
+{id: later, after: {jobs: [fill]}, task: {docker: {image: busybox}, cmd: date}}
+"""
+OBJECTS = """
+- {kind: secret, name: page, spec: {text: planted}}
+- {kind: config, name: motd, spec: {text: "one\\ntwo\\n"}}
+- {kind: network-rule, name: sql, spec: {from: {apps: [/shop/web]}, to: {networks: [back]}, ports: [5432]}}
+- {kind: network, name: back, spec: {internal: true}}
+"""
+PROJECT = "services:\n  site: {image: nginx, ports: ['8001:80'], restart: always}\n"
+
+
+class Files(WithDatabase):
+    def test_a_member_keeps_a_namespace_in_files(self):
+        with self.logs_on_failure():
+            self.set_up_team()
+            self.refuse_mistakes()
+            self.create()
+            self.change_a_secret_with_its_app()
+            self.export()
+            self.keep_namespaces_apart()
+            self.prune()
+            self.follow_the_readme()
+
+    def set_up_team(self):
+        token, _ = self.init(self.one)
+        self.two.enable(SETUP, f"{MEROS} join {token} {OPTIONS}")
+        wait_until_ready(self.two)
+        self.folder = self.lan.folder / "git"
+        meros(self.one, f"apply -f {self.write('../team.yaml', TEAM)}")
+        token = meros(self.one, "token create ci -n shop --policy deployer").strip()
+        login = re.search("meros (login .*)", self.one.log(SETUP))[1]
+        self.three.run(f"echo {token} | {MEROS} {login}")
+        files = {"a.yaml": WEB, "data/db.yaml": DATABASE, "z.yaml": OBJECTS, "blog/compose.yaml": PROJECT, "blog/package.json": "{}"}
+        for name, text in files.items():
+            self.write(name, text)
+        self.files = f"-R -f {self.folder} --strict --set prod"
+
+    def write(self, name, text):
+        file = (self.folder / name).resolve()
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        return file
+
+    def apply(self, options=""):
+        return meros(self.three, f"apply {self.files} --monitor 0s --timeout 2m {options}")
+
+    def diff(self, options=""):
+        return meros(self.three, f"diff {self.files} {options} 2>&1 || echo code $?")
+
+    def page(self):
+        return shell("curl -sf --resolve www.shop.test:80:10.0.0.1 http://www.shop.test").strip()
+
+    def refuse_mistakes(self):
+        for text, why in (
+            ("id: x\ninstance: 3\ncontainer: {docker: {image: nginx}}", "--strict"),
+            ("{name: x, image: nginx, replicas: 2}", "--strict"),
+            ("kind: netwerk\nname: x", r"bad.yaml:1:1: .*'network'"),
+            ("kind: network\nname: x\nspec: {intern: true}", "bad.yaml:3:1: .*intern"),
+            ("kind: network\nname: back", "is defined in"),
+            ("kind: secret\nname: x", "meros secret create x"),
+            ("id: x\ncmd: sleep 1", "image"),
+        ):
+            bad = self.write("bad.yaml", text)
+            self.assert_refused(self.three, f"apply {self.files}", why)
+        self.assertIn("code 2", self.diff())
+        bad.unlink()
+        self.assertEqual(meros(self.three, "export"), "")
+
+    def create(self):
+        self.assertRegex(self.diff(), "(?s)create secret shop/page.*create /shop/web.*create /shop/blog/site.*code 1")
+        self.apply()
+        self.assertEqual(self.page(), "planted one")
+        self.assertIn("nginx", shell("curl -sf 10.0.0.2:8001"))
+        eventually(self.three, f"{MEROS} exec web -- sh -c 'echo QUIT | nc db 6379' | grep OK")
+        meros(self.three, "job run fill")
+        self.assertIn("bicycle", meros(self.three, "job run --image redis -- redis-cli -h db get order"))
+        before = [tasks(self.three, app) for app in ("web", "db", "blog/site")]
+        self.apply("--prune")
+        self.assertEqual(self.diff("--prune"), "no differences\n")
+        self.assertEqual([tasks(self.three, app) for app in ("web", "db", "blog/site")], before)
+
+    def change_a_secret_with_its_app(self):
+        self.write("z.yaml", OBJECTS.replace("planted", "replanted").replace("ntwo", "nthree"))
+        self.write("a.yaml", WEB.replace("RELEASE: one", "RELEASE: two"))
+        difference = self.diff()
+        self.assertRegex(difference, r'(?s)update secret shop/page.*\+ +"three"')
+        self.assertNotIn("planted", difference)
+        self.apply()
+        self.assertEqual(self.page(), "replanted two")
+        self.write("z.yaml", OBJECTS.replace("planted", "unplanted"))
+        self.apply()
+        self.assertEqual(self.page(), "unplanted two")
+
+    def export(self):
+        for host in (self.three, self.one):
+            text = meros(host, "export")
+            for part in ("mode: single-writer", "id: /shop/web\n", "\nroutes:", "id: shop.later\n"):
+                self.assertIn(part, text)
+            self.assertNotRegex(text, "planted|backoffFactor|upgradeStrategy|historyLimit|meros-set|kind: route")
+            self.assertEqual(meros(host, f"diff --strict -f {self.write('../all.yaml', text)}"), "no differences\n")
+        self.assertIn("kind: namespace", text)
+
+    def keep_namespaces_apart(self):
+        where = "--constraint node.hostname==10.0.0.1 --network bridge"
+        meros(self.one, f"app run --name web {where} --monitor 0s -e RELEASE=outside busybox sleep 99999")
+        self.assertNotIn("10.0.0.2", meros(self.one, "exec web -- nslookup db.shop.marathon.meros.internal || :"))
+        self.assertIn("RELEASE=outside", meros(self.one, "exec web -- env"))
+        self.assertIn("RELEASE=two", meros(self.one, "-n shop exec web -- env"))
+        self.assertEqual(meros(self.one, "apps -q -n default"), "/web\n")
+        self.assert_refused(self.one, "app run -n shpo nginx", "no namespace shpo")
+        meros(self.one, "context use admin@10.0.0.1 -n shop")
+        self.assertEqual(meros(self.one, "apps -q").split(), ["/shop/blog/site", "/shop/db", "/shop/web"])
+        self.assertRegex(self.one.run(f"MEROS_NAMESPACE=default {MEROS} tasks -q"), r"^web\S+\n$")
+
+    def prune(self):
+        meros(self.three, "network create by-hand")
+        self.write("more.yaml", "{kind: network, name: by-hand}\n---\n{kind: network, name: moved}")
+        self.apply()
+        meros(self.three, f"apply --set other -f {self.write('../other.yaml', '{kind: network, name: moved}')}")
+        self.assert_refused(self.three, f"apply -f {self.folder} --set prod --prune", "--recursive")
+        shell(f"cd {self.folder}; rm -r data blog more.yaml")
+        self.write("z.yaml", "{kind: secret, name: page}")
+        self.apply("--prune")
+        self.assertEqual(meros(self.three, "apps -q"), "/shop/web\n")
+        self.assertNotRegex(meros(self.three, "jobs -q"), "fill|later")
+        self.assertEqual(re.findall("name: (.*)", meros(self.three, "export configs networks network-rules")), ["by-hand", "moved"])
+        self.assertIn("dump.rdb", meros(self.three, "volume export data - | tar t"))
+        self.assertEqual(self.page(), "unplanted two")
+        self.write("a.yaml", "{kind: network, name: last}")
+        (self.folder / "z.yaml").unlink()
+        self.apply("--prune --volumes")
+        self.assertEqual(meros(self.three, "export volumes secrets apps"), "")
+
+    def follow_the_readme(self):
+        lines = re.findall(r"(?m)^meros (.*)", (ROOT / "README.md").read_text())
+        self.assertGreater(len(lines), 4)
+        # The stand-in has only one tag.
+        printed = self.three.run(f"cd {ROOT}\n" + "\n".join(f"{MEROS} {line.replace(':1.29', ':latest')}" for line in lines))
+        self.assertIn("Linux", printed)
+        self.assertRegex(shell("curl -sf 10.0.0.1:8000 10.0.0.2:8088"), "(?s)Welcome to nginx.*Hello from")
