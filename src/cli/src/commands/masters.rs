@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 
 use super::{host, theft};
 
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
-const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Subcommands of `meros master` for a running cluster.
 #[derive(Debug, Subcommand)]
@@ -75,11 +75,12 @@ pub(crate) struct Which {
 
 /// Runs a subcommand.
 pub(crate) async fn run(order: Order) -> Result<(), Failure> {
-    let removes = matches!(order, Order::Remove(_));
+    let (removes, promotes) =
+        (matches!(order, Order::Remove(_)), matches!(order, Order::Promote(_)));
     let (path, which, done) = match order {
         Order::List(listing) => return list(listing).await,
         Order::Remove(which) => ("remove", which, "is removed: stop it, it takes no part any more"),
-        Order::Promote(which) => ("promote", which, "gets its vote"),
+        Order::Promote(which) => ("promote", which, "has its vote"),
         Order::Transfer(which) => {
             ("transfer", which, "is asked to lead: look with `meros master list`")
         }
@@ -109,6 +110,12 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
     master.call(Method::POST, &path, Some(&body)).await?;
     if removes {
         wait_until_removed(&master, &found).await?;
+    } else if promotes {
+        let votes = |all: &Masters| all.masters.iter().any(|it| it.id == found.id && it.votes());
+        wait_until(&master, votes).await.ok_or_else(|| {
+            Failure::new(format!("master {} has no vote yet", found.address))
+                .hint("it gets one once it has caught up with the others")
+        })?;
     }
     outln!("master {} {done}", found.address);
     Ok(())
@@ -128,10 +135,10 @@ async fn wait_until_removed(api: &Api, removed: &Master) -> Result<(), Failure> 
 async fn wait_until(api: &Api, holds: impl Fn(&Masters) -> bool) -> Option<()> {
     let waiting = async {
         while !api.get("/masters").await.is_ok_and(|all| holds(&all)) {
-            tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
+            tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
         }
     };
-    tokio::time::timeout(REMOVAL_TIMEOUT, waiting).await.ok()
+    tokio::time::timeout(CHANGE_TIMEOUT, waiting).await.ok()
 }
 
 /// Removes a master for `meros host remove`, also the leader. `api` reaches the other masters.
