@@ -150,6 +150,12 @@ impl Admin {
         [Role::Marathon, Role::Batch].into_iter().filter(is_silent).collect()
     }
 
+    /// Whether some agents haven't connected to this leader yet.
+    pub(super) async fn awaits_agents(&self) -> Result<bool, Failure> {
+        let agents: Value = self.api.get("/slaves").await?;
+        Ok(!agents["recovered_slaves"][0].is_null())
+    }
+
     /// Whether the agent is connected.
     pub(super) async fn has_agent(&self, id: &str) -> Result<bool, Failure> {
         let agents: Value = self.api.get(&format!("/slaves?slave_id={id}")).await?;
