@@ -71,6 +71,7 @@ class Cluster:
         self.agents = [lan.add(f"agent-{number}", 10 + number) for number in (1, 2, 3)]
         self.hosts = self.servers + self.agents
         self.authority = self.folder / "authority.pem"
+        self._tokens: dict[str, str] = {}
 
     def set_up(self) -> None:
         first = self.servers[0]
@@ -82,12 +83,19 @@ class Cluster:
             self.install(host, f"join {for_agents} --foreground {IMAGES}")
         for host in self.hosts:
             wait_until_ready(host)
-        self.trust(first.run("cat /etc/meros/cluster/authority.pem"))
-        self._tokens = {"admin": first.run("cat /etc/meros/cluster/admin.token").strip()}
+        self.sign_in()
         for team, ports in TEAMS.items():
             self.meros("namespace", "create", team, "--quota", "cpus:2;mem:2g", "--ports", ports)
-            self._tokens[team] = self.meros(*f"token create ci --namespace {team} --policy deployer --expires never".split()).strip()
+        self.create_tokens()
         self.wait_until_whole()
+
+    def sign_in(self) -> None:
+        self.trust(self.servers[0].run("cat /etc/meros/cluster/authority.pem"))
+        self._tokens["admin"] = self.servers[0].run("cat /etc/meros/cluster/admin.token").strip()
+
+    def create_tokens(self) -> None:
+        for team in TEAMS:
+            self._tokens[team] = self.meros(*f"token create ci --namespace {team} --policy deployer --expires never".split()).strip()
 
     def trust(self, authority: str) -> None:
         self.authority.with_suffix(".new").write_text(authority)

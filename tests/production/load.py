@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import random
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
@@ -77,7 +78,7 @@ class Client:
     def __init__(self, rate: float, attempt: Callable[[int], None]) -> None:
         self.rate = rate
         self.attempts: list[Attempt] = []
-        self._stop = threading.Event()
+        self._stop, self._turn = threading.Event(), threading.Lock()
         self._running: list[threading.Thread] = []
         self._thread = threading.Thread(target=self._run, args=(attempt,), daemon=True)
         self._thread.start()
@@ -86,6 +87,12 @@ class Client:
         self._stop.set()
         self._thread.join()
         self.finish_attempts()
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        with self._turn:
+            self.finish_attempts()
+            yield
 
     def finish_attempts(self) -> None:
         for thread in list(self._running):
@@ -125,8 +132,9 @@ class Client:
             if self._stop.wait(1 / self.rate):
                 return
             thread = threading.Thread(target=record, args=(number,), daemon=True)
-            thread.start()
-            self._running = [it for it in self._running if it.is_alive()] + [thread]
+            with self._turn:
+                thread.start()
+                self._running = [it for it in self._running if it.is_alive()] + [thread]
 
 
 def exchange(cluster: Cluster, port: int, request: str) -> str:

@@ -20,6 +20,7 @@ from hosts import Lan
 from year import changes, errand, events, faults
 from year.aging import age
 from year.footprint import Footprints
+from year.restore import lose_all_servers_and_restore
 from year.upgraded import UpgradedCluster
 from year.witness import Witness
 from year.world import World
@@ -31,6 +32,8 @@ SECONDS = int(os.environ.get("MEROS_SOAK_SECS", "3600"))
 RATE = float(os.environ.get("MEROS_SOAK_RATE", "1"))
 # Growth can only be judged once the store's history is full.
 IS_AGED = os.environ.get("MEROS_SOAK_AGE") != "0"
+# These restart spared hosts too, whose growth is judged by the last two thirds.
+EARLY_STEPS = (events.upgrade, events.lose_most_servers_for_good, lose_all_servers_and_restore)
 
 
 def name_of(step):
@@ -86,7 +89,7 @@ class Soak(unittest.TestCase):
 
     def draw(self, start):
         """Each round has all steps once. The faults come twice, since they meet another errand each time."""
-        steps = [*faults.ALL, *faults.ALL, *changes.ALL, *events.ALL, *errand.ALL]
+        steps = [*faults.ALL, *faults.ALL, *changes.ALL, *events.ALL, lose_all_servers_and_restore, *errand.ALL]
         if wanted := os.environ.get("MEROS_SOAK_STEPS"):
             yield from ({name_of(it): it for it in steps}[name] for name in wanted.split(","))
             return
@@ -95,8 +98,7 @@ class Soak(unittest.TestCase):
                 passed = time.monotonic() - start
                 if passed > SECONDS:
                     return
-                # These restart spared hosts too, whose growth is judged by the last two thirds.
-                if step not in (events.upgrade, events.lose_most_servers_for_good) or not IS_AGED or passed < SECONDS / 3:
+                if step not in EARLY_STEPS or not IS_AGED or passed < SECONDS / 3:
                     yield step
 
     def take(self, step):

@@ -8,7 +8,7 @@ import shutil
 from datetime import UTC, datetime, timedelta
 
 from cluster import IMAGES, READY, SERVER, SETUP, Json, wait_for, wait_until_ready
-from hosts import SHIFTED_CLOCK, Host
+from hosts import FAKETIME, SHIFTED_CLOCK, Host
 from load import WEB
 from year.world import World
 
@@ -188,9 +188,27 @@ def grow_to_five_servers_and_shrink(world: World) -> None:
         assert host.address not in listed(world)
 
 
+def promote_an_observer_and_remove_it(world: World) -> None:
+    host, token = world.spares[0], world.meros("join-token server").strip()
+
+    def voters() -> int:
+        return len(re.findall(r" (leader|standby) +up ", world.meros("master list")))
+
+    line = f"master --observe --access cluster --join {token}"
+    world.note(f"{host}$ meros {line}")
+    host.start("observer", f"{FAKETIME} FAKETIME=+{world.cluster.days_ahead}d {world.cluster.program} {line}")
+    wait_for("the observer", lambda: re.search(rf"{host.address}:\d+ +\w+ +up ", world.meros("master list")))
+    assert voters() == 3
+    world.meros(f"master promote {host.address}")
+    assert voters() == 4
+    world.meros(f"master remove {host.address} --yes")
+    empty(world, host)
+
+
 def add_an_agent_and_lose_it(world: World) -> None:
     host = world.spares[0]
-    join(world, host, "agent")
+    join(world, host, "agent", "--agent-flag log-dir=/var/lib/meros/log")
+    assert "registered" in world.meros(f"debug logs {host.address}")
     world.meros(f"app run --name /guest --constraint node.hostname=={host.address} --monitor 0s busybox sleep 99999")
     world.act(host, "switch_off")
     world.meros("app remove /guest --no-wait")
@@ -267,6 +285,22 @@ def boot_a_copy_of_an_agent(world: World) -> None:
         world.act(host, "switch_on")
 
 
+def put_a_server_back_to_a_snapshot(world: World) -> None:
+    """Its master has forgotten votes and entries, and so must return as a new member."""
+    host, snapshot = world.victim(world.cluster.servers), world.spares[0]
+    before = listed(world)[host.address]["masters"]
+    world.act(host, "switch_off")
+    world.act(snapshot, "copy_from", host)
+    world.act(host, "switch_on")
+    world.check_recovery()
+    world.act(host, "copy_from", snapshot)
+    if world.random.choice((False, True)):
+        world.act(host, "renumber", (host.number + 20) % 40)
+    world.act(host, "switch_on")
+    empty(world, snapshot)
+    wait_for("its new id", lambda: wait_until_up(world, host)["masters"] not in ([], before))
+
+
 def upgrade(world: World) -> None:
     """The servers have no agent, so each takes a command of its own."""
     cluster = world.cluster
@@ -300,9 +334,11 @@ ALL = [
     replace_a_dead_server,
     shut_out_a_stolen_server,
     grow_to_five_servers_and_shrink,
+    promote_an_observer_and_remove_it,
     add_an_agent_and_lose_it,
     maintain_an_agent_and_give_it_up,
     lose_most_servers_for_good,
     boot_a_copy_of_an_agent,
+    put_a_server_back_to_a_snapshot,
     upgrade,
 ]
