@@ -67,6 +67,7 @@ class Files(WithDatabase):
             self.keep_namespaces_apart()
             self.prune()
             self.follow_the_readme()
+            self.run_a_command_of_a_stopped_project()
 
     def set_up_team(self):
         token, _ = self.init(self.one)
@@ -185,3 +186,16 @@ class Files(WithDatabase):
         printed = self.three.run(f"cd {ROOT}\n" + "\n".join(f"{MEROS} {line.replace(':1.29', ':latest')}" for line in lines))
         self.assertIn("Linux", printed)
         self.assertRegex(shell("curl -sf 10.0.0.1:8000 10.0.0.2:8088"), "(?s)Welcome to nginx.*Hello from")
+
+    def run_a_command_of_a_stopped_project(self):
+        compose = f"compose -f {ROOT}/examples/compose.yaml"
+        meros(self.three, f"{compose} stop")
+        self.assertNotIn("site", meros(self.three, "tasks -q"))
+        script = "wget -qO- http://web:8000; echo $WORD $PWD; exit 7"
+        printed = meros(self.three, f"{compose} run --rm -e WORD=in -w /tmp visitor sh -c '{script}' </dev/null || echo $?")
+        self.assertEqual(printed, "Hello from site\nin /tmp\n7\n")
+        self.assertEqual((tasks(self.three, "site/visitor"), meros(self.three, "job list site -q")), ({}, ""))
+        self.assertIn("Hello", meros(self.three, f"{compose} run web cat /www/index.html </dev/null"))
+        self.assert_refused(self.three, f"{compose} run web cat </etc/passwd", "no standard input")
+        meros(self.three, f"{compose} start")
+        self.assertEqual(len(tasks(self.three, "site/visitor")), 1)

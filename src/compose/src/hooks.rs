@@ -65,19 +65,19 @@ fn wait_for(service: &mut Node, other: &str) {
 }
 
 /// A mapping with only the `keys` of `node`, which are separated by spaces.
-fn part(node: &Node, keys: &str) -> Node {
+pub(crate) fn part(node: &Node, keys: &str) -> Node {
     let entry = |key: &str| Some((key.to_owned(), node.get(key)?.clone()));
     plain(node, Content::Map(keys.split_whitespace().filter_map(entry).collect()))
 }
 
-fn nested(keys: &[&str], value: Node) -> Node {
+pub(crate) fn nested(keys: &[&str], value: Node) -> Node {
     let place = plain(&value, Content::Null);
     let wrap = |inner, key: &&str| place.with(Content::Map(vec![((*key).to_owned(), inner)]));
     keys.iter().rev().fold(value, wrap)
 }
 
 /// At the place of `node`, without its tag.
-fn plain(node: &Node, content: Content) -> Node {
+pub(crate) fn plain(node: &Node, content: Content) -> Node {
     Node { merge: Merge::Combine, ..node.with(content) }
 }
 

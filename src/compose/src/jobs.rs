@@ -68,7 +68,10 @@ impl<'a> Kinds<'a> {
         project: &Project,
         deployed: &Deployed,
     ) -> Kind {
-        if self.awaited.contains(name) || has_job_mode(node) {
+        if self.awaited.contains(name)
+            || has_job_mode(node)
+            || project.one_off.as_deref() == Some(name)
+        {
             return Kind::Job;
         }
         let needs_app = restart::is_server(node)

@@ -46,6 +46,8 @@ pub struct Project {
     pub(crate) root: Node,
     pub(crate) variables: Variables,
     pub(crate) profiles: Vec<String>,
+    /// The service that a [`OneOff`](crate::OneOff) has added.
+    pub(crate) one_off: Option<String>,
 }
 
 impl Project {
@@ -119,7 +121,10 @@ impl Sources {
         let mut root = loader.combine(documents, 0)?;
         root.name_paths("");
         hooks::expand(&mut root, &mut loader.budget, &mut loader.report)?;
-        Ok((Project { id, name, root, variables: loader.variables, profiles }, loader.report))
+        Ok((
+            Project { id, name, root, variables: loader.variables, profiles, one_off: None },
+            loader.report,
+        ))
     }
 }
 

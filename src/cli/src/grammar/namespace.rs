@@ -77,7 +77,8 @@ pub(super) fn move_behind_noun(root: &Command, words: &mut [OsString]) {
 
 /// Spells out `-n` where its value is no number of lines, for the commands that print output. The noun is `at`.
 pub(super) fn tell_from_tail(words: &mut [OsString], at: usize, verb_at: usize) {
-    let is_of_project = word(words, at) == "compose" && !words.contains(&"exec".into());
+    let is_of_project =
+        word(words, at) == "compose" && words.iter().all(|it| it != "exec" && it != "run");
     if !is_of_project && [at, verb_at].iter().all(|at| word(words, *at) != "logs") {
         return;
     }

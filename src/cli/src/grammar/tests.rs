@@ -62,7 +62,7 @@ fn a_mistake_starts_no_role_and_lists_nothing() {
         ("service ps web", "`app run`, "),
         ("stack deploy -c a.yml a", "`compose up FILE`"),
         ("network connect a web", "--network-add NETWORK"),
-        ("compose stop", "`app suspend PROJECT`"),
+        ("compose pause", "`compose stop`"),
         ("help drain", "Usage: agent drain"),
         ("--context", "a value is required"),
     ] {

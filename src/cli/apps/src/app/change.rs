@@ -63,7 +63,7 @@ impl ChangeRequest<'_> {
 }
 
 impl Change {
-    /// For a command that only previews.
+    /// For a command without these options.
     pub fn with_defaults(cluster: Cluster, format: Format) -> Self {
         let (timeout, monitor, confirmation) = Default::default();
         Self {
@@ -97,8 +97,12 @@ impl Change {
     }
 
     /// Without progress, if `is_quiet`.
-    pub(super) fn quiet(self, is_quiet: bool) -> Self {
+    pub fn quiet(self, is_quiet: bool) -> Self {
         Self { is_quiet, ..self }
+    }
+
+    pub fn is_silent(&self) -> bool {
+        self.format.is_data() || self.is_quiet
     }
 
     pub(super) fn is_forced(&self) -> bool {
@@ -134,7 +138,7 @@ impl Change {
             Err(failure) if self.no_wait => errln!("warning: {failure}"),
             result => result?,
         }
-        let is_silent = self.format.is_data() || self.is_quiet;
+        let is_silent = self.is_silent();
         let shown = if is_silent { Progress::Silent } else { Progress::Shown };
         let follower = match self.no_wait {
             true => None,

@@ -42,6 +42,7 @@ use serde_json::Value;
 use change::{Change, ChangeRequest};
 
 pub use definitions::Definitions;
+pub use scale::{resume, suspend};
 pub use update::scaling;
 
 /// Arguments of `meros app`.

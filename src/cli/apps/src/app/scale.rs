@@ -69,11 +69,11 @@ pub(super) async fn run(scope: Scope, Flags { ids, by, change }: Flags) -> Resul
     set(&change, wanted).await
 }
 
-pub(super) async fn suspend(change: &Change, members: Vec<Found>) -> Result<(), Failure> {
+pub async fn suspend(change: &Change, members: Vec<Found>) -> Result<(), Failure> {
     set(change, members.into_iter().map(|it| (it, 0)).collect()).await
 }
 
-pub(super) async fn resume(change: &Change, members: Vec<Found>) -> Result<(), Failure> {
+pub async fn resume(change: &Change, members: Vec<Found>) -> Result<(), Failure> {
     let (marathon, mut wanted) = (Api::marathon(&change.cluster.marathon), Vec::new());
     for member in members {
         if member.instances() > 0 {

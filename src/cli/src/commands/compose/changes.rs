@@ -8,6 +8,8 @@ use meros_cli_apps::app::change::{Change, ChangeRequest};
 use meros_cli_apps::app::{self, apply, removal};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::apps::completed;
+use meros_cli_shared::cluster::found::Found;
+use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::failure::Failure;
 use meros_draft::json::{items, text};
 use meros_draft::{has_persistent_volume, named_volumes};
@@ -77,6 +79,29 @@ pub(super) async fn restart_app(change: &Change, id: &str) -> Result<(), Failure
     request.path.push_str("/restart");
     // An app that never became healthy is still locked by its deployment.
     removal::unlocking(change.clone(), &[id]).await.make(request).await
+}
+
+/// Ends the tasks of apps and jobs, and keeps their definitions and volumes.
+pub(super) async fn stop(running: &Running, batch: &Api, change: Change) -> Result<(), Failure> {
+    let apps = deployed_apps(running)?;
+    for job in running.jobs.own() {
+        Runner { batch, change: &change }.stop(job).await?;
+    }
+    let change = removal::unlocking(change, &Vec::from_iter(apps.iter().map(|it| &*it.id))).await;
+    meros_cli_apps::app::suspend(&change, apps).await
+}
+
+/// Gives stopped apps their last number of instances.
+pub(super) async fn start(running: &Running, change: &Change) -> Result<(), Failure> {
+    meros_cli_apps::app::resume(change, deployed_apps(running)?).await
+}
+
+fn deployed_apps(running: &Running) -> Result<Vec<Found>, Failure> {
+    if running.apps().chain(running.jobs.own()).next().is_none() {
+        return Err(Failure::new(format!("{} has no services", running.id))
+            .hint("`meros compose up` creates them"));
+    }
+    Ok(running.apps().map(|app| Found::of(Kind::App, app.clone())).collect())
 }
 
 fn wait(change: &Change) -> Wait {

@@ -91,7 +91,7 @@ impl Runner<'_> {
         }
     }
 
-    async fn stop(&self, job: &Value) -> Result<(), Failure> {
+    pub(super) async fn stop(&self, job: &Value) -> Result<(), Failure> {
         if let Some(last) = JobStatus::of(job).last_run.filter(|it| it.ended_at.is_none()) {
             self.batch.call(Method::POST, &(run_path(last.id) + "/stop"), None).await?;
             self.follow(job, &last, Wait::UntilEnd).await?;
@@ -168,7 +168,7 @@ impl Runner<'_> {
     }
 
     fn say(&self, job: &Value, what: &str) {
-        if !self.change.format.is_data() {
+        if !self.change.is_silent() {
             outln!("{} {what}", name(job));
         }
     }

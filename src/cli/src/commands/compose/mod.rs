@@ -11,6 +11,7 @@ mod exec;
 mod inspect;
 mod jobs;
 mod networks;
+mod one_off;
 mod open_ports;
 mod orphans;
 mod projects;
@@ -68,6 +69,14 @@ struct Operands {
     operands: Vec<PathBuf>,
 }
 
+#[derive(Debug, clap::Args)]
+struct Changed {
+    #[command(flatten)]
+    operands: Operands,
+    #[command(flatten)]
+    change: Change,
+}
+
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Create or update the services, and wait until they run or have completed
@@ -95,12 +104,16 @@ Examples:
         remove_orphans: bool,
     },
     /// Replace the tasks of the services; one that has ended runs again if it is named
-    Restart {
-        #[command(flatten)]
-        operands: Operands,
-        #[command(flatten)]
-        change: Change,
-    },
+    Restart(Changed),
+    /// End the tasks of the services, and keep their definitions and volumes
+    Stop(Changed),
+    /// Undo stop, without reading changes of the files; jobs don't run again
+    Start(Changed),
+    /// Run a command once with the settings of a service, and exit with its exit code
+    #[command(after_long_help = "\
+Examples:
+  meros compose run --rm web python manage.py migrate")]
+    Run(one_off::Flags),
     /// List the tasks of the services
     Ps {
         #[command(flatten)]
@@ -174,7 +187,20 @@ pub(crate) async fn run(Flags { mut shared, verb }: Flags) -> Result<(), Failure
             }
             Ok(())
         }
-        Verb::Restart { operands, change } => {
+        Verb::Run(flags) => one_off::run(&shared, &batch, flags).await,
+        Verb::Stop(Changed { operands, change }) => {
+            changes::stop(
+                &shared.running(&operands, &change.cluster, &batch).await?,
+                &batch,
+                change,
+            )
+            .await
+        }
+        Verb::Start(Changed { operands, change }) => {
+            changes::start(&shared.running(&operands, &change.cluster, &batch).await?, &change)
+                .await
+        }
+        Verb::Restart(Changed { operands, change }) => {
             let running = shared.running(&operands, &change.cluster, &batch).await?;
             changes::restart(&running, &batch, &operands.services(), change).await
         }

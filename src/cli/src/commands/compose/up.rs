@@ -117,12 +117,12 @@ pub(super) async fn run(
         .filter(|_| !flags.hides_changes)
         .map(|it| format!("{} {}", it.action, it.id));
     let lines = lines.chain(volumes.changes());
-    lines.filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
+    lines.filter(|_| !flags.change.is_silent()).for_each(|line| outln!("{line}"));
     if !flags.dry_run {
         networks.store(&flags.change.cluster.master).await?;
         volumes.store(&flags.change.cluster.master).await?;
         let stored = values.store(&mut stack).await?;
-        stored.iter().filter(|_| !flags.change.format.is_data()).for_each(|line| outln!("{line}"));
+        stored.iter().filter(|_| !flags.change.is_silent()).for_each(|line| outln!("{line}"));
         if !stored.is_empty() {
             checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
         }

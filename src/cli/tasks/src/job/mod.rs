@@ -2,7 +2,7 @@
 
 mod follow;
 pub mod report;
-mod run;
+pub mod run;
 mod submit;
 
 use std::path::PathBuf;

@@ -26,7 +26,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{follow, job_path, run_path, title};
 
 /// A job without a name or a schedule is deleted so long after its run.
-const KEPT: Duration = Duration::from_hours(24);
+pub const KEPT: Duration = Duration::from_hours(24);
 /// A script travels in a variable, which Linux limits to 128 KiB.
 const SCRIPT_BYTES_MAX: u64 = 100_000;
 /// Files travel in the job's definition, which is limited to 256 KiB.
@@ -141,9 +141,19 @@ pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Resu
             (job, Vec::new())
         }
     };
-    let parameters = json!({"args": args, "token": flags.token});
-    let run: Run = batch.post(&(job_path(&job) + "/runs"), Some(&parameters)).await?;
-    if flags.no_wait {
+    start(batch, master, &job, &json!({"args": args, "token": flags.token}), flags.no_wait).await
+}
+
+/// Starts a run. Unless it `is_detached`, prints its output and ends as it does.
+pub async fn start(
+    batch: &Api,
+    master: &Api,
+    job: &str,
+    parameters: &Value,
+    is_detached: bool,
+) -> Result<(), Failure> {
+    let run: Run = batch.post(&(job_path(job) + "/runs"), Some(parameters)).await?;
+    if is_detached {
         outln!("{job} {}", run.id);
         return Ok(());
     }
@@ -209,8 +219,11 @@ async fn create(
 fn new_id(program: Option<&String>) -> String {
     let file = program.and_then(|path| path.rsplit('/').next()).unwrap_or_default();
     let name: String = file.chars().take_while(char::is_ascii_alphanumeric).take(30).collect();
-    let suffix = RandomState::new().hash_one(SystemTime::now()) >> 16;
-    format!("{}-{suffix:012x}", if name.is_empty() { "job" } else { &name })
+    format!("{}-{}", if name.is_empty() { "job" } else { &name }, new_suffix())
+}
+
+pub fn new_suffix() -> String {
+    format!("{:012x}", RandomState::new().hash_one(SystemTime::now()) >> 16)
 }
 
 fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> {
