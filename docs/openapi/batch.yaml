@@ -261,6 +261,7 @@ components:
           properties:
             activeRuns: {type: array, items: {type: integer}}
             lastRun: {$ref: '#/components/schemas/Run'}
+            previousRun: {$ref: '#/components/schemas/Run', description: 'While lastRun goes on: the one that has ended last'}
             nextRunAt: {type: string}
             waitsForJobs: {type: array, items: {type: string}}
             lastSkipped: {type: object, properties: {at: {type: string}, why: {type: string}}}

@@ -169,7 +169,7 @@ fn add_job(samples: &mut Samples, api: &Api, job: &Value) {
     samples.add(ACTIVE_RUNS, labels, status.active_runs.len() as f64);
     samples.add(SUCCESSES, labels, status.successes as f64);
     samples.add(FAILURES, labels, status.failures as f64);
-    if let Some(run) = status.last_run {
+    if let Some(run) = status.previous_run.or(status.last_run) {
         samples.add(LAST_FAILED, labels, flag(run.state == "failed"));
         samples.add(LAST_END, labels, seconds(run.ended_at.as_deref()));
     }

@@ -12,6 +12,9 @@ pub struct JobStatus {
     pub active_runs: Vec<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_run: Option<Run>,
+    /// While `last_run` goes on: the one that has ended last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_run: Option<Run>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_run_at: Option<String>,
     pub waits_for_jobs: Vec<String>,

@@ -233,7 +233,9 @@ pub fn of_app(app: &Value) -> Option<Problem> {
 /// `job` is one of `/v1/batch/jobs`, and `when` shows its times. Somebody has attended to a suspended job, and
 /// has seen how a single command ended.
 pub fn of_job(job: &Value, when: fn(&str) -> String) -> Option<Problem> {
-    let run = &job["status"]["lastRun"];
+    // The start of the next run mends nothing.
+    let failed = Some(&job["status"]["previousRun"]).filter(|run| run["state"] == "failed");
+    let run = failed.unwrap_or(&job["status"]["lastRun"]);
     let (number, state) = (&run["id"], text(&run["state"]));
     let detail = match state {
         _ if job["suspended"] == true => return None,
@@ -258,6 +260,18 @@ fn text(value: &Value) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_job_has_failed_until_a_later_run_has_ended() {
+        for (previous, last, expected) in [
+            ("failed", "running", Some("failed")),
+            ("succeeded", "running", None),
+            ("succeeded", "waiting", Some("waiting")),
+        ] {
+            let job = serde_json::json!({"status": {"previousRun": {"state": previous}, "lastRun": {"state": last}}});
+            assert_eq!(of_job(&job, str::to_owned).map(|it| it.state).as_deref(), expected);
+        }
+    }
 
     #[test]
     fn an_app_that_starts_needs_attention_only_if_it_has_failed_and_nothing_serves() {

@@ -14,12 +14,14 @@ use crate::document::tidy;
 pub(super) struct JobView {
     job: Job,
     last_run: Option<RunInfo>,
+    previous_run: Option<RunInfo>,
 }
 
 impl JobView {
     pub(super) fn of(batch: &Batch, job: &Job) -> Self {
-        let last_run = job.active.last().or(job.history.back()).and_then(|id| batch.run(*id).ok());
-        Self { job: job.clone(), last_run: last_run.map(|run| run.info.clone()) }
+        let latest = job.active.last().into_iter().chain(job.history.back());
+        let mut latest = latest.filter_map(|id| Some(batch.run(*id).ok()?.info.clone()));
+        Self { job: job.clone(), last_run: latest.next(), previous_run: latest.next() }
     }
 
     pub(super) fn to_json(&self) -> Value {
@@ -30,6 +32,7 @@ impl JobView {
         job["status"] = json!(jobs::JobStatus {
             active_runs: active.iter().copied().collect(),
             last_run: self.last_run.as_ref().map(run),
+            previous_run: self.previous_run.as_ref().map(run),
             next_run_at: self.job.next_run().map(iso_text),
             waits_for_jobs: state.arrivals.awaited(&spec.after).into_iter().cloned().collect(),
             last_skipped: state.last_skipped.as_ref().map(incident),
