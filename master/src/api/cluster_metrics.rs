@@ -85,7 +85,8 @@ pub(super) async fn answer(api: Arc<Api>, request: Request) -> Result<Response, 
     let runtime = Handle::current();
     let rendering = run_at_low_priority(move || {
         let (_permit, mut samples) = (permit, Samples::default());
-        samples.add(COMPLETE, &[], flag(remote.failures().next().is_none()));
+        let is_complete = remote.failures().next().is_none() && !remote.lacks_own_framework(&api);
+        samples.add(COMPLETE, &[], flag(is_complete));
         remote.apps.iter().for_each(|app| add_app(&mut samples, &api, app));
         remote.jobs.iter().for_each(|job| add_job(&mut samples, &api, job));
         let survey = Survey::new(&api, &snapshot, &remote, &runtime);

@@ -7,8 +7,11 @@ use http_body_util::{BodyExt as _, Limited};
 use meros_access::Subject;
 use meros_api::plugins::{Health, MarathonPlugins};
 use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_term::objects::system_user;
 use meros_master_term::own_calls::ask_as;
 use meros_master_term::request::Request;
+use meros_objects::kinds::token::Token;
+use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_runtime::spawn::spawn_blocking;
 use meros_web::url;
 use serde_json::Value;
@@ -87,6 +90,15 @@ impl Remote {
 
     pub(super) fn why_unread(&self, framework: &str) -> Option<&Unread> {
         self.unread.iter().find(|it| it.0 == framework).map(|it| &it.1)
+    }
+
+    /// Whether one that `meros init` has set up is unread. A new leader has no route to it until it has subscribed.
+    pub(super) fn lacks_own_framework(&self, api: &Api) -> bool {
+        api.objects.read(|objects| {
+            let tokens = objects.table.list(Token::KIND.name, Some(DEFAULT_NAMESPACE));
+            let mut own = tokens.filter(|token| system_user(token).is_some());
+            own.any(|token| self.unread.iter().any(|(name, _)| token.key.name.starts_with(name)))
+        })
     }
 
     /// What a framework that is known to exist hasn't told, and why.
