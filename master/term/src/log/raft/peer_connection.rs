@@ -11,7 +11,7 @@ use meros_runtime::tls::framed::{self, Closed, FrameWriter};
 use meros_runtime::tls::identity::Identities;
 use prost::Message as _;
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info};
 
@@ -100,9 +100,11 @@ impl Connection {
             let reason = match connect(&connector, address, opening.clone()).await {
                 Ok((writer, closed)) => {
                     debug!(address, "connected to another master");
-                    was_logged = false;
+                    let opened = Instant::now();
                     self.open(writer);
                     closed.wait().await;
+                    // The others end each connection of a removed master at once.
+                    was_logged &= opened.elapsed() < PEER_TIMEOUT;
                     "it closed the connection".to_owned()
                 }
                 Err(reason) => reason,
