@@ -14,6 +14,7 @@ use meros_proto::ids::ContainerId;
 use meros_runtime::task_output::open_sandbox;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
+use rustix::time::{ClockId, clock_gettime};
 
 #[derive(Debug)]
 pub(crate) struct Sandbox {
@@ -58,6 +59,14 @@ impl Sandbox {
 impl TaskFile {
     pub(crate) fn length(&self) -> u64 {
         self.metadata.len()
+    }
+
+    /// Whether it was last written before this boot. A power failure may have cut off its end, or left zeros there.
+    pub(crate) fn is_of_earlier_boot(&self) -> bool {
+        let age = self.metadata.modified().ok().and_then(|it| it.elapsed().ok());
+        age.is_some_and(|age| {
+            age.as_secs() > clock_gettime(ClockId::Boottime).tv_sec.unsigned_abs()
+        })
     }
 
     /// Fails if the file has become shorter.

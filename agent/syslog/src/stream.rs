@@ -111,7 +111,11 @@ impl Stream<'_> {
             };
             let (index, offset) =
                 (window.bytes.len(), if number == start.file { start.offset } else { 0 });
-            let bytes = file.read(offset, bytes_max - index)?;
+            let mut bytes = file.read(offset, bytes_max - index)?;
+            if number == self.newest && index + bytes.len() < bytes_max && file.is_of_earlier_boot()
+            {
+                while bytes.pop_if(|byte| *byte == 0).is_some() {}
+            }
             if !bytes.is_empty() {
                 let times = self.times(number, offset, bytes.len() as u64)?;
                 window.parts.push(Part { index, offset, times });
@@ -132,8 +136,10 @@ impl Stream<'_> {
         let at = self.carry(from)?;
         if at.file >= self.newest {
             // The task may have emptied the file, or removed the count of rotations.
-            let length = self.open(self.newest)?.map(|file| file.length());
-            let is_there = at.file == self.newest && length.is_none_or(|it| at.offset <= it);
+            let was_emptied =
+                |file: TaskFile| file.length() < at.offset && !file.is_of_earlier_boot();
+            let is_there =
+                at.file == self.newest && !self.open(self.newest)?.is_some_and(was_emptied);
             return Ok((if is_there { at } else { beginning_of(self.newest) }, false));
         }
         for number in at.file.max(self.newest.saturating_sub(ROTATED_FILES_MAX))..self.newest {

@@ -126,6 +126,18 @@ fn an_emptied_file_is_read_from_its_beginning() {
 }
 
 #[test]
+fn what_a_power_failure_has_left_of_a_file_is_not_repeated() {
+    let mut output = Output::new();
+    output.write("abcdef");
+    let (early, late) = (output.after(1), output.after(6));
+    fs::write(output.at("stdout"), "abc\0\0").expect("writable");
+    File::open(output.at("stdout"))
+        .and_then(|it| it.set_modified(SystemTime::UNIX_EPOCH))
+        .expect("it is ours");
+    assert_eq!([output.rest(early), output.rest(late)], ["bc", ""]);
+}
+
+#[test]
 fn a_rotation_is_waited_for_unless_it_was_interrupted() {
     let mut output = Output::new();
     output.write("abcdef");
