@@ -14,7 +14,6 @@ use meros_proto::ids::ContainerId;
 use meros_runtime::task_output::open_sandbox;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
-use rustix::time::{ClockId, clock_gettime};
 
 #[derive(Debug)]
 pub(crate) struct Sandbox {
@@ -64,9 +63,7 @@ impl TaskFile {
     /// Whether it was last written before this boot. A power failure may have cut off its end, or left zeros there.
     pub(crate) fn is_of_earlier_boot(&self) -> bool {
         let age = self.metadata.modified().ok().and_then(|it| it.elapsed().ok());
-        age.is_some_and(|age| {
-            age.as_secs() > clock_gettime(ClockId::Boottime).tv_sec.unsigned_abs()
-        })
+        age.is_some_and(|age| age.as_secs() > rustix::system::sysinfo().uptime.unsigned_abs())
     }
 
     /// Fails if the file has become shorter.
