@@ -188,6 +188,7 @@ class Upgrades(UnderLoad):
             one.stop("upgrade", "KILL")
             self.assertEqual(steps(one.log("upgrade"))[:2], [("master", "1"), ("agent", "2")])
             self.assertGreaterEqual(outdated(one), {"marathon", "batch", "gateway"})
+            eventually(one, f"{MEROS} upgrade --status | grep 'gateway .* run the installed program'")
             resumed = steps(self.upgrade(f"--package {self.second}"))
             self.assertEqual([it for it in resumed if it != ("agent", "1")], [(role, "1") for role in ROLES[2:]])
             self.assert_all_run(self.second)
@@ -195,6 +196,11 @@ class Upgrades(UnderLoad):
             self.assertEqual(steps(self.upgrade(f"--package {self.second}")), [])
             self.assertRegex(one.run("cat /run/audit.log"), f"role=master[^ ]*{digest_of(self.second.read_bytes())}")
             self.assert_undisturbed()
+
+            # As if the command had ended before the second host.
+            shell(f"cp {self.first} {program(two)}.new && mv {program(two)}.new {program(two)}")
+            self.assertRegex(self.order("PUT", digest_of(data := self.second.read_bytes()), data), "^200 ")
+            self.assert_refused(one, self.line(""), f"interrupted before {two.address}")
 
     @long_test
     def test_three_servers_take_two_commands_at_once_and_go_back_after_a_failure(self):

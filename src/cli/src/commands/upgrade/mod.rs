@@ -67,5 +67,5 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     } else if !flags.status && !rollout::run(&master, &flags).await? {
         return Ok(());
     }
-    status::show(&master, &flags.format).await
+    status::show(&master, &flags).await
 }

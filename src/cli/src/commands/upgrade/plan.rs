@@ -1,5 +1,7 @@
 //! Decides which roles are restarted in which order, and what an operator has to do. It sends no request.
 
+use std::collections::BTreeSet;
+
 use meros_api::upgrades::{CURRENT, DOWN, Installation, Program};
 use meros_cli_shared::failure::Failure;
 use meros_proto::versions::MEROS_VERSION;
@@ -44,6 +46,19 @@ pub(super) fn program_of(hosts: &[Host], has_package: bool) -> Result<Option<&Pr
         }
     }
     Ok(first.map(|(_, program)| program))
+}
+
+/// The hosts that have got a package which only others have installed. Two builds may have the same release.
+pub(super) fn left_behind(hosts: &[Host]) -> impl Iterator<Item = &Host> {
+    let packages =
+        hosts.iter().filter_map(|host| Some((host, host.installation.package.as_ref()?)));
+    let (installed, staged): (Vec<_>, Vec<_>) =
+        packages.partition(|(_, package)| package.installed);
+    let digests = BTreeSet::from_iter(installed.into_iter().map(|(_, package)| &package.sha256));
+    staged
+        .into_iter()
+        .filter(move |(_, package)| digests.contains(&package.sha256))
+        .map(|(host, _)| host)
 }
 
 /// Masters come first and the leader last of them, then agents, frameworks and gateways. Going back is the reverse,

@@ -54,6 +54,12 @@ pub(super) async fn run(master: &Api, flags: &Flags) -> Result<bool, Failure> {
             package.sha256
         );
         send_to_all(&mut hosts, package, flags.timeout).await?;
+    } else if let Some(host) = plan::left_behind(&hosts).next() {
+        return Err(Failure::new(format!(
+            "an upgrade was interrupted before {} had installed its package",
+            host.name()
+        ))
+        .hint("repeat it with its --package, or go back with the previous one"));
     }
     let program = plan::program_of(&hosts, package.is_some())?;
     if let Some(program) = program {

@@ -4,7 +4,6 @@ use meros_api::masters::{FinalizeOrder, Pending, Upgrade};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::facts;
-use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::table::Table;
 use meros_objects::Spec;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
@@ -13,18 +12,42 @@ use meros_sdk::http::{Method, StatusCode};
 use meros_web::attention::{self, Problem};
 use serde_json::{Value, json};
 
+use super::hosts::{Host, Hosts};
+use super::{Flags, plan};
+
 pub(super) async fn finalize(master: &Api, force: bool) -> Result<(), Failure> {
     let order = json!(FinalizeOrder { force });
     master.call(Method::POST, "/masters/finalize", Some(&order)).await.map(drop).map_err(explain)
 }
 
-pub(super) async fn show(master: &Api, format: &Format) -> Result<(), Failure> {
-    let upgrade = read(master).await?.ok_or_else(too_old)?;
+pub(super) async fn show(master: &Api, flags: &Flags) -> Result<(), Failure> {
+    let (mut upgrade, format) = (read(master).await?.ok_or_else(too_old)?, flags.format);
+    if flags.status && upgrade.pending.is_empty() {
+        upgrade.pending = of_another_build(master).await;
+    }
     match format.is_data() {
         true => format.print(&json!(upgrade)),
         false => print(upgrade),
     }
     Ok(())
+}
+
+/// The masters know only releases. Hosts that don't answer, or not to this user, tell no more.
+async fn of_another_build(master: &Api) -> Vec<Pending> {
+    let Hosts { hosts, .. } = Hosts::read(master).await.unwrap_or_default();
+    let pending = |role: &str, host: &Host, reason: &str| Pending {
+        role: role.to_owned(),
+        name: host.name().to_owned(),
+        reason: reason.to_owned(),
+    };
+    let lacking = plan::left_behind(&hosts)
+        .map(|host| pending("host", host, "it hasn't installed the package that others have"));
+    let steps = plan::steps(&hosts, "", false).into_iter();
+    lacking
+        .chain(
+            steps.map(|step| pending(step.role, step.host, "it doesn't run the installed program")),
+        )
+        .collect()
 }
 
 /// `None` if the leading master runs a release before 0.4.0.
