@@ -10,6 +10,7 @@ use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::numbers::age_of;
 use meros_draft::json::{items, text};
 use meros_namespaces::Namespace;
+use meros_objects::kinds::alert_receiver::{ClusterReceiver, Receiver};
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::network_rule::NetworkRule;
@@ -22,7 +23,7 @@ use meros_runtime::clock::Clock;
 use meros_secrets::Reference;
 use serde_json::{Value, json};
 
-const KINDS: [Kind; 8] = [
+const KINDS: [Kind; 10] = [
     Namespace::KIND,
     Secret::KIND,
     Config::KIND,
@@ -31,6 +32,8 @@ const KINDS: [Kind; 8] = [
     Network::KIND,
     NetworkRule::KIND,
     NetworkPool::KIND,
+    Receiver::KIND,
+    ClusterReceiver::KIND,
 ];
 
 /// Shows all that are called `NAME` or `NAMESPACE/NAME`, as far as the caller may see them. Returns whether there is one.
@@ -115,6 +118,10 @@ async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
             facts::print([("last move", status.move_failure.unwrap_or_default())]);
         } else if [Secret::KIND.name, Config::KIND.name].contains(&kind.name) {
             facts::print([("used by", users(cluster, object).await)]);
+        } else if let Some(problem) =
+            meros_web::attention::of_receiver("", object.receiver_trouble())
+        {
+            facts::print([("state", problem.state), ("reason", problem.detail)]);
         }
     }
     facts::print([("changed", format!("{} ago", age_of(&object.updated)))]);
