@@ -123,6 +123,7 @@ class Files(WithDatabase):
         meros(self.three, "job run fill")
         self.assertIn("bicycle", meros(self.three, "job run --image redis -- redis-cli -h db get order"))
         before = [tasks(self.three, app) for app in ("web", "db", "blog/site")]
+        meros(self.one, "namespace update shop --allow host-network")
         self.apply("--prune")
         self.assertEqual(self.diff("--prune"), "no differences\n")
         self.assertEqual([tasks(self.three, app) for app in ("web", "db", "blog/site")], before)

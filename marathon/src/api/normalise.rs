@@ -106,7 +106,7 @@ pub(crate) fn complete(
 ) -> Result<RunSpec, ApiError> {
     let mut body = without_deprecated(body, defaults)?;
     if let Some(namespace) = defaults.namespace_of(id) {
-        fill_from(&namespace, &mut body);
+        fill_from(&namespace, &mut body, existing);
     }
     let mut faults = Faults::default();
     let volumes = body.container.as_ref().map_or(&[][..], |container| &container.volumes);
@@ -115,7 +115,7 @@ pub(crate) fn complete(
 }
 
 /// Gives an app the sizes of its namespace, and a network of its own unless it may have the host's.
-fn fill_from(namespace: &Namespace, body: &mut AppBody) {
+fn fill_from(namespace: &Namespace, body: &mut AppBody, existing: Option<&RunSpec>) {
     for (name, amount) in
         [("cpus", &mut body.cpus), ("mem", &mut body.mem), ("disk", &mut body.disk)]
     {
@@ -124,7 +124,9 @@ fn fill_from(namespace: &Namespace, body: &mut AppBody) {
     // Port definitions ask for the host's network, and would be dropped.
     let has_no_wish = body.networks.as_ref().is_none_or(Vec::is_empty)
         && body.port_definitions.as_ref().is_none_or(Vec::is_empty);
-    if has_no_wish && body.container.is_some() && !namespace.has(Privilege::HostNetwork) {
+    let needs_own =
+        !namespace.has(Privilege::HostNetwork) || networking::is_in_cluster_default(existing);
+    if has_no_wish && body.container.is_some() && needs_own {
         body.networks = Some(vec![NetworkBody {
             mode: NetworkMode::Bridge,
             name: None,

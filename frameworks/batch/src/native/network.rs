@@ -10,6 +10,7 @@ use crate::context::Context;
 #[derive(Clone, Copy)]
 pub(super) struct NetworkChoice {
     has_pool: bool,
+    is_in_namespace: bool,
     /// The job may not have the host's network, which one that names none gets otherwise.
     needs_own: bool,
 }
@@ -20,6 +21,7 @@ impl NetworkChoice {
             let rules = objects.table().rules(of_name(id));
             Self {
                 has_pool: objects.table().pools().next().is_some(),
+                is_in_namespace: rules.is_some(),
                 needs_own: rules.is_some_and(|it| !it.spec.has(Privilege::HostNetwork)),
             }
         })
@@ -34,9 +36,12 @@ impl NetworkChoice {
             Some(Some(DEFAULT_NETWORK)) => true,
             _ => self.has_pool,
         };
+        // Its namespace may have got the host's network since.
+        let stays = self.is_in_namespace
+            && stored.is_some_and(|it| it.network.as_deref() == Some(DEFAULT_NETWORK));
         if let Some(docker) = &mut spec.task.docker
             && docker.networks.is_empty()
-            && docker.network.as_deref().map_or(self.needs_own, |name| name == AUTOMATIC)
+            && docker.network.as_deref().map_or(self.needs_own || stays, |name| name == AUTOMATIC)
         {
             docker.network = joins.then(|| DEFAULT_NETWORK.to_owned());
         }

@@ -178,9 +178,7 @@ fn complete(
 /// What `container/auto` stands for. An app that is on the bridge or in the default network stays there, so sending its
 /// file again restarts nothing.
 pub(crate) fn automatic(defaults: &AppDefaults<'_>, existing: Option<&RunSpec>) -> Networking {
-    let labels = [(CLUSTER_NETWORK.to_owned(), "true".to_owned())].into();
-    let in_cluster =
-        Networking::Container(vec![ContainerNetwork { name: DEFAULT_NETWORK.to_owned(), labels }]);
+    let in_cluster = cluster_default();
     let has_pool = |objects: &Objects| objects.read(|it| it.table().pools().next().is_some());
     match existing.map(|it| &it.networking) {
         Some(kept) if *kept == in_cluster || matches!(kept, Networking::Bridge { .. }) => {
@@ -189,6 +187,17 @@ pub(crate) fn automatic(defaults: &AppDefaults<'_>, existing: Option<&RunSpec>) 
         _ if defaults.objects.is_some_and(has_pool) => in_cluster,
         _ => Networking::Bridge { labels: [].into() },
     }
+}
+
+/// Such an app stays there if its file names no network, also once its namespace may use the host's.
+pub(crate) fn is_in_cluster_default(existing: Option<&RunSpec>) -> bool {
+    existing.is_some_and(|it| it.networking == cluster_default())
+}
+
+fn cluster_default() -> Networking {
+    let labels = [(CLUSTER_NETWORK.to_owned(), "true".to_owned())].into();
+
+    Networking::Container(vec![ContainerNetwork { name: DEFAULT_NETWORK.to_owned(), labels }])
 }
 
 /// Reads the networks of an app; none is the host's. Noted where they contradict each other.

@@ -218,7 +218,10 @@ impl PodBody {
         spec.networking =
             normalise::networking::networking(self.networks.clone(), defaults, &mut found)
                 .unwrap_or_default();
-        if self.networks.iter().any(|it| it.is_automatic) {
+        let stays = self.networks.is_empty()
+            && defaults.namespace_of(&self.id).is_some()
+            && normalise::networking::is_in_cluster_default(existing);
+        if stays || self.networks.iter().any(|it| it.is_automatic) {
             spec.networking = normalise::networking::automatic(defaults, existing);
         }
         let (mut containers, shown): (Vec<_>, Vec<_>) = self.containers.iter().cloned().unzip();
