@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use meros_cli::Failure;
+use meros_cli::{Failure, outln};
 use meros_proto::versions::REGISTERED_HEADER;
 use meros_runtime::tls::certificate::agent_name;
 use meros_runtime::tls::identity::Identity;
@@ -18,8 +18,8 @@ use super::role::{self, DATA, Role, Settings};
 use super::services::{require, retry};
 use super::{gateway, plan, users};
 
-/// Agents notice in less time that their master is gone, and find the restored one.
-const AGENTS_WAIT_MAX: Duration = Duration::from_secs(20);
+/// Without a standby to tell them, agents need over 30 s to notice that their leader is gone.
+const AGENTS_WAIT_MAX: Duration = Duration::from_secs(45);
 
 /// Gives a role beside the master the tokens that it lacks.
 pub(super) async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
@@ -79,6 +79,7 @@ pub(super) async fn await_task_user(admin: &Admin) {
         require(is_known || !admin.awaits_agents().await?, "no agent has reported a task")
     };
     if !host::token_file(Role::Marathon.name()).exists() {
+        outln!("Waiting up to {AGENTS_WAIT_MAX:?} for the agents of the backup.");
         let _ = retry(AGENTS_WAIT_MAX, is_settled).await;
     }
 }

@@ -29,8 +29,10 @@ def lose_all_servers_and_restore(world: World) -> None:
             deploy(world, app, 1)
             wait_for("its first start", lambda app=app: starts(world, app) == 1)
         tasks = [cluster.tasks(app) for app in (WEB, REDIS, LEDGER, ETCD)]
-        restore(world)
-    cluster.wait_until_whole()
+        # The gateways are lost too, and no master is left to tell of that.
+        with world.load.https.paused():
+            restore(world)
+            cluster.wait_until_whole()
     choose_volume(world, new)
     adopt_and_discard(world)
     assert [cluster.tasks(app) for app in (WEB, REDIS, LEDGER, ETCD)] == tasks
