@@ -150,7 +150,7 @@ impl Follower {
     }
 
     /// Says so if `deployment` waits for approval, and fails if failures have paused it.
-    fn is_paused(&self, deployment: &Value) -> Result<bool, Failure> {
+    fn is_paused(&mut self, deployment: &Value) -> Result<bool, Failure> {
         let app = deployment["paused"][0]["app"].as_str();
         let Some((app, hint)) = app.map(escape).zip(decisions(deployment)) else {
             return Ok(false);
@@ -163,7 +163,10 @@ impl Follower {
                 format!("the deployment is {}{}", state(deployment), last.unwrap_or_default());
             return Err(Failure::new(what).hint(hint));
         }
-        self.say(&format!("the deployment is {}\nhint: {hint}", escape(&state(deployment))));
+        let line = format!("the deployment is {}\nhint: {hint}", escape(&state(deployment)));
+        if self.printed.insert(line.clone()) {
+            self.say(&line);
+        }
         Ok(true)
     }
 
@@ -194,6 +197,10 @@ impl Follower {
                 if items(&state.app["deployments"]).len() > 0 {
                     let running: Value = outlast(async || marathon.get(RUNNING).await).await?;
                     items(&running).try_for_each(|it| self.check_fetches(state, it))?;
+                    let own = items(&running).find(|it| affected(it).any(|id| id == state.id()));
+                    if own.map_or(Ok(false), |it| self.is_paused(it))? {
+                        continue;
+                    }
                 }
                 is_done &= state.is_as_requested();
                 for task in state.serving() {
