@@ -65,6 +65,7 @@ class Files(WithDatabase):
             self.change_a_secret_with_its_app()
             self.export()
             self.keep_namespaces_apart()
+            self.rename_and_try_a_canary()
             self.prune()
             self.follow_the_readme()
             self.run_a_command_of_a_stopped_project()
@@ -106,6 +107,7 @@ class Files(WithDatabase):
             ("kind: network\nname: x\nspec: {intern: true}", "bad.yaml:3:1: .*intern"),
             ("kind: network\nname: back", "is defined in"),
             ("kind: secret\nname: x", "meros secret create x"),
+            ("{kind: network-rule, name: x, spec: {from: {apps: [web]}, to: {networks: [back]}}}", "--strict"),
             ("id: x\ncmd: sleep 1", "image"),
         ):
             bad = self.write("bad.yaml", text)
@@ -157,9 +159,34 @@ class Files(WithDatabase):
         self.assertIn("RELEASE=two", meros(self.one, "-n shop exec web -- env"))
         self.assertEqual(meros(self.one, "apps -q -n default"), "/web\n")
         self.assert_refused(self.one, "app run -n shpo nginx", "no namespace shpo")
+        meros(self.one, "job run --name outside --cron @yearly -- date")
+        everything = self.write("../all.yaml", meros(self.one, "export"))
         meros(self.one, "context use admin@10.0.0.1 -n shop")
+        self.assertEqual(meros(self.one, f"diff -f {everything}"), "no differences\n")
         self.assertEqual(meros(self.one, "apps -q").split(), ["/shop/blog/site", "/shop/db", "/shop/web"])
         self.assertRegex(self.one.run(f"MEROS_NAMESPACE=default {MEROS} tasks -q"), r"^web\S+\n$")
+
+    def rename_and_try_a_canary(self):
+        def apply(text, options=""):
+            return meros(self.three, f"apply -f {self.write('../few.yaml', text)} --set few --prune --monitor 0s --timeout 1m {options}")
+
+        def app(name, image="nginx", port="", more=""):
+            mappings = f"[{{containerPort: 80, labels: {{{port and 'MEROS_PUBLISH: ' + port}}}}}]"
+            return f"{{id: {name}, container: {{docker: {{image: {image}}}, portMappings: {mappings}}}, {more}}}"
+
+        meros(self.one, f"apply -f {self.folder}/../team.yaml")
+        apply(app("old", port="8002"))
+        with self.assertRaisesRegex(AssertionError, "typo"):
+            apply(app("new", image="typo"))
+        self.assertIn("nginx", shell("curl -sf 10.0.0.1:8002"))
+        route = "{kind: route, name: r, spec: {backends: [{app: next}], rules: [{domains: [r.shop.test]}]}}"
+        apply(f"[{app('next', port='8002')}, {route}]")
+        self.assertNotRegex(meros(self.three, "apps -q"), "old|new")
+        eventually(self.three, "curl -sf 10.0.0.1:8002 && curl -sf -H 'Host: r.shop.test' 10.0.0.1")
+        for _ in range(2):
+            self.assertIn("waits for approval", apply(app("next", more="instances: 2, rollout: {steps: [1]}")))
+        apply("[]")
+        self.assertNotIn("next", meros(self.three, "apps -q"))
 
     def prune(self):
         meros(self.three, "network create by-hand")

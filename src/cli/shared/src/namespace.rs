@@ -54,9 +54,13 @@ pub fn current() -> Option<&'static str> {
     chosen().or(Credential::namespace()).filter(|it| *it != DEFAULT_NAMESPACE)
 }
 
+pub fn name() -> &'static str {
+    current().unwrap_or(DEFAULT_NAMESPACE)
+}
+
 /// The absolute id of the app, pod or group that a user has typed. The namespace's own name means its group.
 pub fn app_id(typed: &str) -> String {
-    app_id_in(current(), typed)
+    app_id_in(name(), typed)
 }
 
 /// The same for an app or pod that is being defined, which may have the name of its namespace.
@@ -65,7 +69,7 @@ pub fn new_app_id(typed: &str) -> String {
 }
 
 pub fn job_id(typed: &str) -> String {
-    job_id_in(current(), typed)
+    job_id_in(name(), typed)
 }
 
 /// Whether a list shows the app, pod, group, job, task or `NAMESPACE/NAME` with this id.
@@ -92,17 +96,16 @@ fn first_part(id: &str) -> &str {
     }
 }
 
-fn app_id_in(namespace: Option<&str>, typed: &str) -> String {
+pub fn app_id_in(namespace: &str, typed: &str) -> String {
+    let is_whole = namespace == DEFAULT_NAMESPACE || typed.split('/').next() == Some(namespace);
     // An empty variable in a script must not mean all of the namespace.
-    let is_relative =
-        |own: &&str| typed.split('/').next() != Some(own) && absolute_id("/", typed) != "/";
-    absolute_id(namespace.filter(is_relative).unwrap_or("/"), typed)
+    absolute_id(if is_whole || absolute_id("/", typed) == "/" { "/" } else { namespace }, typed)
 }
 
-fn job_id_in(namespace: Option<&str>, typed: &str) -> String {
-    match namespace.filter(|own| meros_namespaces::of_name(typed) != *own) {
-        Some(namespace) => format!("{namespace}.{typed}"),
-        None => typed.to_owned(),
+pub fn job_id_in(namespace: &str, typed: &str) -> String {
+    match [DEFAULT_NAMESPACE, meros_namespaces::of_name(typed)].contains(&namespace) {
+        true => typed.to_owned(),
+        false => format!("{namespace}.{typed}"),
     }
 }
 
@@ -121,12 +124,12 @@ mod tests {
             ("", "/"),
             (".", "/"),
         ] {
-            assert_eq!(app_id_in(Some("shop"), typed), id);
+            assert_eq!(app_id_in("shop", typed), id);
         }
         for (typed, id) in [("a.b", "shop.a.b"), ("shop.b", "shop.b"), ("shops", "shop.shops")] {
-            assert_eq!(job_id_in(Some("shop"), typed), id);
+            assert_eq!(job_id_in("shop", typed), id);
         }
-        assert_eq!([app_id_in(None, "web"), job_id_in(None, "web")], ["/web", "web"]);
+        assert_eq!([app_id_in("default", "web"), job_id_in("default", "web")], ["/web", "web"]);
     }
 
     #[test]

@@ -42,6 +42,14 @@ impl Workloads {
         self.jobs.iter().map(|(_, job)| text(&job["id"]).to_owned()).collect()
     }
 
+    /// Some of them are lists.
+    pub fn definitions(&self) -> impl Iterator<Item = Value> {
+        self.requests
+            .iter()
+            .map(|(_, apps)| apps.to_body())
+            .chain(self.jobs.iter().map(|(_, job)| job.clone()))
+    }
+
     /// Has the frameworks check all of them. Returns the differences.
     pub async fn preview(
         &self,

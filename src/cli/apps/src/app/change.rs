@@ -105,7 +105,7 @@ impl Change {
         self.format.is_data() || self.is_quiet
     }
 
-    pub(super) fn is_forced(&self) -> bool {
+    pub fn is_forced(&self) -> bool {
         self.force
     }
 

@@ -17,6 +17,7 @@ use meros_objects::Spec;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 
 pub use hosts::Hosts;
+pub use parties::short_names;
 
 /// What a cluster without a pool lacks.
 const OFF: &str =

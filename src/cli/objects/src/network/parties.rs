@@ -29,8 +29,18 @@ struct Known<'a> {
     pools: Vec<Ipv4Net>,
 }
 
-/// Prints nothing if the master doesn't say what exists.
+/// A warning for each app or job that a rule of `namespace` names as the other commands take its own.
+pub fn short_names(rule: &NetworkRule, namespace: &str) -> impl Iterator<Item = String> {
+    let names = rule.from.apps.iter().chain(&rule.to.apps).map(|it| it.trim_start_matches('/'));
+    names.filter(move |name| namespace != DEFAULT_NAMESPACE && !name.contains(['/', '.'])).map(move |name| {
+        format!("{name} is in the namespace default here; the rule's own are the app /{namespace}/{name} and the job {namespace}.{name}")
+    })
+}
+
+/// Prints less if the master doesn't say what exists.
 pub(super) async fn warn(rule: &NetworkRule, place: &Place) {
+    short_names(rule, place.namespace())
+        .for_each(|it| meros_cli_shared::output::warnings::warn(&it));
     let Ok(known) = Known::read(place).await else { return };
     for (option, selector) in [("--from", &rule.from), ("--to", &rule.to)] {
         for warning in known.warnings(selector) {

@@ -1,9 +1,10 @@
 //! `meros network why`.
 
-use meros_api::networks::{Detour, Explanation, Party};
+use meros_api::networks::{Detour, Explanation, Networks, Party};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::session::encoded;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::namespace;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::terminal::escape;
 use meros_sdk::http::StatusCode;
@@ -31,12 +32,21 @@ pub struct Flags {
 
 pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     let Flags { from, to, port, virtual_ip_range, listing } = flags;
-    let (from, to, port) = (app_of(from), app_of(to), port.to_ascii_lowercase());
+    let master = Api::master(&listing.cluster.master);
+    let members = match namespace::current() {
+        Some(_) => master.get::<Networks>("/networks").await?.members.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    let [from, to] = [from, to].map(|name| {
+        let mut own = [namespace::app_id(&name), namespace::job_id(&name)].into_iter();
+        own.find(|id| members.iter().any(|it| it.app == *id)).unwrap_or_else(|| app_of(name))
+    });
+    let port = port.to_ascii_lowercase();
     let [from, to, port_query, range] =
         [&from, &to, &port, &virtual_ip_range].map(|it| encoded(it));
     let path =
         format!("/networks/why?from={from}&to={to}&port={port_query}&virtualIpRange={range}");
-    let answer = Api::master(&listing.cluster.master).get::<Explanation>(&path).await;
+    let answer = master.get::<Explanation>(&path).await;
     let answer = answer.map_err(|it| match it.has_status(StatusCode::NOT_FOUND) {
         true => it.or_hint(PARTIES),
         false => it,

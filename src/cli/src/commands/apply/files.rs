@@ -92,6 +92,9 @@ impl Walk {
                 true if !self.is_recursive => self.found.skip(path, "--recursive reads subfolders"),
                 true if meros_compose::has_project(&path) => self.read_project(path)?,
                 true => self.read_folder(&path)?,
+                false if !is_data_name(&path) && !path.exists() => {
+                    self.found.skip(path, "it is a link to nothing");
+                }
                 false if !is_data_name(&path) || is_project && is_compose_name(&path) => {}
                 false if is_compose_name(&path) => {
                     self.found

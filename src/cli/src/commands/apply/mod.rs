@@ -11,6 +11,7 @@ pub(super) mod kinds;
 mod objects;
 mod prune;
 pub(super) mod set;
+mod uses;
 
 use std::path::PathBuf;
 
@@ -28,7 +29,7 @@ use serde_json::json;
 
 use self::files::Contents;
 use self::objects::Planned;
-use self::prune::Pruning;
+use self::prune::{Phase, Pruning};
 use self::set::{Item, Set};
 use super::compose::applied::{AppliedProject, Options};
 
@@ -117,7 +118,7 @@ pub(crate) async fn diff(DiffFlags { source, cluster, format }: DiffFlags) -> Re
 impl<'a> Plan<'a> {
     async fn make(source: &'a Source, change: &'a Change) -> Result<Self, Failure> {
         let addresses = (&change.cluster, &source.batch);
-        let Contents { objects, workloads, projects, skipped } =
+        let Contents { objects, mut workloads, projects, skipped } =
             Contents::read(&source.files, source.recursive)?;
         if let Some(path) = skipped.first().filter(|_| source.prune) {
             let what = format!(
@@ -127,6 +128,10 @@ impl<'a> Plan<'a> {
             return Err(Failure::new(what)
                 .hint("add --recursive, correct or move it, or name only the other files"));
         }
+        // Only an empty list ends a set, since an empty file or folder may be a mistake.
+        workloads.retain(|file| {
+            !(source.prune && matches!(&file.documents[..], [(only, _)] if *only == json!([])))
+        });
         let objects = objects::plan(addresses, objects).await?;
         if !objects.iter().any(Planned::creates_current_namespace) {
             namespace::require(&change.cluster.master).await?;
@@ -146,7 +151,12 @@ impl<'a> Plan<'a> {
         if let Some(name) = &source.set {
             let set = Set::read(name, plan.items(), addresses, source.adopt).await?;
             if source.prune {
-                plan.pruning = Pruning::plan(&set, source.volumes).await?;
+                let definitions = plan
+                    .workloads
+                    .definitions()
+                    .chain(plan.projects.iter().map(AppliedProject::definitions));
+                plan.pruning =
+                    Pruning::plan(&set, uses::of(&definitions.collect()), source.volumes).await?;
             }
             plan.set = Some(set);
         }
@@ -211,6 +221,16 @@ impl<'a> Plan<'a> {
         let master = &change.cluster.master;
         self.pruning.confirm(change)?;
         let was_deploying = self.workloads.are_deploying(&change.cluster).await;
+        if let Some((item, _)) = self.pruning.apps(Phase::BeforeSuccessors).next()
+            && was_deploying
+            && !change.is_forced()
+        {
+            let what = format!(
+                "{item} has to go before its successor starts, but a running deployment may keep that from starting"
+            );
+            return Err(Failure::new(what)
+                .hint("`meros deployment list` shows it, and --force overrides it"));
+        }
         // The set is stored in its namespace, and before the rest, so that an interruption leaves nothing unrecorded.
         let (namespaces, others) =
             self.objects.split_at(self.objects.partition_point(Planned::is_namespace));
@@ -225,8 +245,8 @@ impl<'a> Plan<'a> {
             self.workloads.preview(&change.cluster, &source.batch.api()).await?;
         }
         self.workloads.store_jobs(&source.batch.api()).await?;
-        // First, because a renamed app needs the ports and volumes of its predecessor.
-        self.pruning.remove_workloads(source, change).await?;
+        let jobs_removed = self.pruning.remove_jobs(&source.batch.api()).await;
+        self.pruning.remove_apps(Phase::BeforeSuccessors, &source.options(change)).await?;
         // A new value starts an update of the apps that use it, which the update from the files replaces.
         let overriding =
             if has_new_values && !was_deploying { change.clone().forced() } else { change.clone() };
@@ -234,6 +254,8 @@ impl<'a> Plan<'a> {
         let projects = self.projects.iter().map(async |it| it.up(&self.options_for(it)).await);
         let (apps, projects) = join(self.workloads.deploy(&overriding), join_all(projects)).await;
         projects.into_iter().fold(apps, Result::and)?;
+        self.pruning.remove_apps(Phase::AfterSuccessors, &source.options(change)).await?;
+        jobs_removed?;
         self.pruning.remove_objects(master).await?;
         match &mut self.set {
             Some(set) => set.forget(self.pruning.released()).await,

@@ -4,14 +4,19 @@ use std::collections::BTreeMap;
 
 use meros_api::previews::Change;
 use meros_cli_objects::namespace::{Addresses, refuse_takeover};
+use meros_cli_objects::network::short_names;
 use meros_cli_shared::client::credential::Credential;
+use meros_cli_shared::cluster::frameworks::MARATHON;
 use meros_cli_shared::documents::Source;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::namespace;
 use meros_cli_shared::objects::Objects;
+use meros_cli_shared::output::warnings::warn;
 use meros_draft::json::text;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
+use meros_objects::kinds::network_rule::NetworkRule;
+use meros_objects::kinds::route::Route;
 use meros_objects::kinds::secret::{Config, Secret, Versions};
 use meros_objects::kinds::volume::{Mode, Volume};
 use meros_objects::{DEFAULT_NAMESPACE, Key, Kind, Object, Spec, check_label_name};
@@ -118,6 +123,13 @@ impl Planned {
             let why = format!("unknown field '{field:.80}'{}", suggestion(field, FIELDS));
             return Err(at(field, why).hint("an object's settings are below `spec`"));
         }
+        // A parser's message would repeat the value.
+        if kind.name == Secret::KIND.name
+            && !value["spec"].is_null()
+            && (kind.normalize)(value["spec"].clone()).is_err()
+        {
+            return Err(at("spec", "give either `text` or `data`, in quotes".to_owned()));
+        }
         source.resolve_units(kind.name, &mut value)?;
         let Document { name, namespace, labels, spec } =
             serde_json::from_value(value).map_err(|why| source.failure(why))?;
@@ -134,6 +146,13 @@ impl Planned {
         }
         if kind.name == Volume::KIND.name && spec["mode"].is_null() {
             spec["mode"] = json!(Mode::default());
+        }
+        if kind.name == Route::KIND.name {
+            complete_backends(&mut spec, &namespace);
+        } else if let (Ok(rule), true) =
+            (NetworkRule::deserialize(&spec), kind.name == NetworkRule::KIND.name)
+        {
+            short_names(&rule, &namespace).for_each(|why| warn(&format!("{source}: {why}")));
         }
         let (key, labels) =
             (Key { kind: kind.name.to_owned(), namespace, name }, labels.unwrap_or_default());
@@ -219,15 +238,21 @@ pub(super) fn title(key: &Key) -> String {
     format!("{} {}", key.kind, key.title())
 }
 
+/// Gives the apps of a route their whole ids.
+fn complete_backends(route: &mut Value, namespace: &str) {
+    let backends = route["backends"].as_array_mut().into_iter().flatten();
+    for backend in backends.filter(|it| it["framework"] == MARATHON) {
+        backend["app"] = namespace::app_id_in(namespace, text(&backend["app"])).into();
+    }
+}
+
 fn namespace_for(kind: Kind, given: Option<String>) -> Result<String, String> {
     match given {
         Some(_) if !kind.is_namespaced => {
             Err(format!("{} belong to the whole cluster", kind.plural))
         }
         Some(name) => check_label_name(&name).map(|()| name),
-        None if kind.is_namespaced => {
-            Ok(namespace::current().unwrap_or(DEFAULT_NAMESPACE).to_owned())
-        }
+        None if kind.is_namespaced => Ok(namespace::name().to_owned()),
         None => Ok(String::new()),
     }
 }

@@ -1,27 +1,31 @@
 //! `--prune`: removes what a set has created and its files no longer define.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use meros_api::previews;
 use meros_cli_apps::app::change::Change;
 use meros_cli_apps::app::{apply, removal};
+use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::found::Found;
 use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::{Objects, RELEASE_WAIT_MAX};
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::job::job_path;
-use meros_draft::json::{items, text};
+use meros_draft::json::items;
 use meros_objects::Spec;
 use meros_objects::kinds::namespace::Namespace;
+use meros_objects::kinds::network::Network;
 use meros_objects::kinds::volume::Volume;
 use meros_sdk::http::Method;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::kinds;
 use super::set::{Item, Set};
-use super::{Source, kinds};
-use crate::commands::compose::applied;
+use super::uses::{self, Use};
+use crate::commands::compose::applied::{self, Options};
 
 #[derive(Default)]
 pub(super) struct Pruning {
@@ -29,11 +33,24 @@ pub(super) struct Pruning {
     going: Vec<(Item, Value)>,
     /// What another set has now.
     ceded: Vec<Item>,
+    /// What the apps, jobs and projects of the files use.
+    wanted: BTreeSet<Use>,
+}
+
+/// An app goes once those of the files run, unless they need one of its ports or volumes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    BeforeSuccessors,
+    AfterSuccessors,
 }
 
 impl Pruning {
-    pub(super) async fn plan(set: &Set, deletes_data: bool) -> Result<Self, Failure> {
-        let mut plan = Self::default();
+    pub(super) async fn plan(
+        set: &Set,
+        wanted: BTreeSet<Use>,
+        deletes_data: bool,
+    ) -> Result<Self, Failure> {
+        let mut plan = Self { wanted, ..Self::default() };
         if set.abandoned.is_empty() {
             return Ok(plan);
         }
@@ -44,6 +61,8 @@ impl Pruning {
                 "another set has it"
             } else if matches!(item, Item::Object(key) if key.kind == Namespace::KIND.name) {
                 "`meros namespace remove` removes it with all that it has"
+            } else if use_of(item).is_some_and(|it| plan.wanted.contains(&it)) {
+                "an app or a job of the files uses it"
             } else if has_data(item, definition) && !deletes_data {
                 "--volumes removes it with its data"
             } else {
@@ -76,29 +95,47 @@ impl Pruning {
         }
     }
 
-    pub(super) async fn remove_workloads(
+    /// The apps and projects that are removed in `phase`.
+    pub(super) fn apps(&self, phase: Phase) -> impl Iterator<Item = &(Item, Value)> {
+        let is_in_the_way = |definition| {
+            uses::of(definition).intersection(&self.wanted).any(|it| !matches!(it, Use::Network(_)))
+        };
+        let all =
+            self.going.iter().filter(|(item, _)| matches!(item, Item::App(_) | Item::Project(_)));
+        all.filter(move |(_, definition)| {
+            is_in_the_way(definition) == (phase == Phase::BeforeSuccessors)
+        })
+    }
+
+    pub(super) async fn remove_apps(
         &self,
-        source: &Source,
-        change: &Change,
+        phase: Phase,
+        options: &Options<'_>,
     ) -> Result<(), Failure> {
-        let (mut apps, mut jobs) = (Vec::new(), Vec::new());
-        for (item, definition) in &self.going {
+        let mut apps = Vec::new();
+        for (item, definition) in self.apps(phase) {
             match item {
-                Item::App(_) => {
-                    let kind =
-                        if definition["containers"].is_array() { Kind::Pod } else { Kind::App };
-                    apps.push(Found::of(kind, definition.clone()));
+                Item::Project(id) => applied::down(id, options).await?,
+                _ if definition["containers"].is_array() => {
+                    apps.push(Found::of(Kind::Pod, definition.clone()));
                 }
-                Item::Job(_) => jobs.push(((), definition.clone())),
-                Item::Project(id) => applied::down(id, &source.options(change)).await?,
-                Item::Object(_) => {}
+                _ => apps.push(Found::of(Kind::App, definition.clone())),
             }
         }
-        for ((), job) in apply::parents_first(jobs)?.iter().rev() {
-            let path = job_path(text(&job["id"])) + "?force=true";
-            source.batch.api().call(Method::DELETE, &path, None).await?;
+        removal::remove(&apps, options.change.clone().waiting_if(true)).await
+    }
+
+    /// A job whose run goes on stays, and keeps no other one.
+    pub(super) async fn remove_jobs(&self, batch: &Api) -> Result<(), Failure> {
+        let jobs = self.going.iter().filter(|(item, _)| matches!(item, Item::Job(_)));
+        let mut result = Ok(());
+        for (item, _) in apply::parents_first(jobs.cloned().collect())?.iter().rev() {
+            let id = item.to_string();
+            let removed = batch.call(Method::DELETE, &(job_path(&id) + "?force=false"), None).await;
+            let hint = format!("the next --prune tries again; `meros job stop {id}` ends its runs");
+            result = result.and(removed.map(drop).map_err(|it| it.about(&id).hint(hint)));
         }
-        removal::remove(&apps, change.clone().waiting_if(true)).await
+        result
     }
 
     /// Comes after the update of the apps that have used them. One that is still in use keeps no other one.
@@ -115,6 +152,14 @@ impl Pruning {
             result = result.and(objects.delete_once_released(&key.name, deadline).await);
         }
         result.map_err(|it| it.hint("the files are applied, and the next --prune tries again"))
+    }
+}
+
+fn use_of(item: &Item) -> Option<Use> {
+    match item {
+        Item::Object(key) if key.kind == Network::KIND.name => Some(Use::Network(key.name.clone())),
+        Item::Object(key) if key.kind == Volume::KIND.name => Some(Use::Volume(key.name.clone())),
+        _ => None,
     }
 }
 

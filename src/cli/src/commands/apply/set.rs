@@ -70,10 +70,7 @@ impl Set {
         adopts: bool,
     ) -> Result<Self, Failure> {
         let master = addresses.0.master.clone();
-        let key = Key::of::<Config>(
-            namespace::current().unwrap_or(DEFAULT_NAMESPACE),
-            &format!("meros-set.{name}"),
-        );
+        let key = Key::of::<Config>(namespace::name(), &format!("meros-set.{name}"));
         let config = Objects::beside(&master, Config::KIND, &key).find(&key.name).await?;
         let stored = config.as_ref().map(Record::of).transpose()?.unwrap_or_default();
         let (defined, mut record) = (BTreeSet::from_iter(defined), Record::default());

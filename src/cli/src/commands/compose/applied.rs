@@ -8,7 +8,7 @@ use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::namespace;
-use meros_compose::{Project, ProjectFlags, Report, Selection, Sources, Stack};
+use meros_compose::{Deployed, Fabric, Project, ProjectFlags, Report, Selection, Sources, Stack};
 use serde_json::Value;
 
 use super::changes::{self, ChangeFlags};
@@ -58,6 +58,13 @@ impl AppliedProject {
         &self.project.id
     }
 
+    /// Its apps and jobs, as a new cluster with networks would have them.
+    pub(crate) fn definitions(&self) -> Value {
+        let mut deployed = Deployed::default();
+        deployed.fabric = Some(Fabric::ClusterNetworks);
+        Stack::of(&self.project, &Selection::default(), &deployed, &mut Report::default()).group()
+    }
+
     pub(crate) async fn preview(
         &self,
         options: &Options<'_>,
@@ -78,8 +85,7 @@ impl AppliedProject {
         let running = Running::read(cluster, &batch, self.id()).await?;
         let (deployed, mut report) =
             (running.deployed(cluster, &self.project).await?, self.report.clone());
-        let selection = Selection { services: Vec::new(), skips_dependencies: false };
-        let stack = Stack::of(&self.project, &selection, &deployed, &mut report);
+        let stack = Stack::of(&self.project, &Selection::default(), &deployed, &mut report);
         // The preview has printed them.
         report.warnings.retain(|_| flags.dry_run);
         super::finish(report, options.is_strict)?;

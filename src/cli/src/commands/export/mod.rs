@@ -18,6 +18,7 @@ use meros_cli_shared::output::raw;
 use meros_cli_shared::output::warnings::warn;
 use meros_cli_tasks::job;
 use meros_draft::json::text;
+use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::secret::Config;
 use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
 use meros_proto::labels::COMPOSE_SERVICE;
@@ -65,7 +66,17 @@ pub(crate) async fn run(Flags { kinds: wanted, cluster, batch }: Flags) -> Resul
         documents.extend(apps(&Api::marathon(&cluster.marathon)).await.map_err(hinted)?);
     }
     if is_wanted("job") {
-        documents.extend(jobs(&batch.api()).await.map_err(hinted)?);
+        let namespaces = Objects::new(&cluster.master, Namespace::KIND, None).all().await?;
+        for mut job in jobs(&batch.api()).await.map_err(hinted)? {
+            // Otherwise it would be put into the current namespace of the user who applies it.
+            if namespaces
+                .iter()
+                .all(|it| it.key.name != meros_namespaces::of_name(text(&job["id"])))
+            {
+                job["namespace"] = DEFAULT_NAMESPACE.into();
+            }
+            documents.push(job);
+        }
     }
     raw::print(String::from_iter(documents.into_iter().map(document)).as_bytes())
 }
@@ -93,11 +104,7 @@ async fn objects(master: &str, kind: Kind, only: Option<&str>) -> Result<Vec<Val
             ]
             .map(|(name, value)| (name.to_owned(), value)),
         );
-        fields.retain(|name, value| {
-            *value != json!({})
-                && *value != ""
-                && !(name == "namespace" && value == DEFAULT_NAMESPACE)
-        });
+        fields.retain(|_, value| *value != json!({}) && *value != "");
         documents.push(fields.into());
     }
     Ok(documents)

@@ -30,11 +30,13 @@ pub(super) async fn run(batch: &Api, master: &Api, files: &[PathBuf]) -> Result<
     Ok(())
 }
 
-/// Gives the ids of a job and of its parents the current namespace.
+/// Gives the ids of a job and of its parents the `namespace` of its file, or else the current one.
 pub fn put_into_namespace(job: &mut Value) {
+    let named =
+        job.as_object_mut().and_then(|fields| fields.remove("namespace")).unwrap_or_default();
     let complete = |id: &mut Value| {
         if let Value::String(id) = id {
-            *id = namespace::job_id(id);
+            *id = namespace::job_id_in(named.as_str().unwrap_or(namespace::name()), id);
         }
     };
     complete(&mut job["id"]);
