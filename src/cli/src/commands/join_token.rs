@@ -6,6 +6,7 @@ use meros_api::masters::{JoinTokens, TokenOrder};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
+use meros_proto::error_code::ErrorCode;
 use meros_proto::spans;
 use serde_json::json;
 
@@ -51,7 +52,12 @@ pub fn print(tokens: &JoinTokens) {
 
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.cluster.master);
-    let tokens = ask(&master, flags.ttl.unwrap_or(TTL), flags.change).await?;
+    let attempt = async || ask(&master, flags.ttl.unwrap_or(TTL), flags.change).await;
+    let tokens = match attempt().await {
+        // Operators ask just after a server was lost, and asking twice does no harm.
+        Err(failure) if failure.has_code(ErrorCode::LeaderSilent) => attempt().await?,
+        tokens => tokens?,
+    };
     match flags.kind {
         Some(Kind::Server) => outln!("{}", tokens.master),
         Some(Kind::Agent) => outln!("{}", tokens.agent),
