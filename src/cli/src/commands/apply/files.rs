@@ -137,6 +137,9 @@ fn is_object(value: &Value) -> bool {
 
 /// A pipe can be read only once, so it is never one.
 fn is_compose_file(path: &Path) -> bool {
-    let has_services = |text: String| text.lines().any(|line| line.starts_with("services:"));
+    let has_services = |text: String| {
+        let has = |key| text.lines().any(|line| line.starts_with(key));
+        has("services:") && !has("id:") && !has("kind:")
+    };
     path.is_file() && (is_compose_name(path) || text_file::read(path).is_ok_and(has_services))
 }
