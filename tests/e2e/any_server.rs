@@ -49,7 +49,7 @@ async fn apps_are_changed_through_a_standby_marathon_that_requires_a_password() 
     check(&run("", &["app", "list"]).await, 1, &["requires authentication"]);
     check(&run("ops:wrong", &["app", "list"]).await, 1, &["rejected the principal or the secret"]);
     let start = ["app", "run", "--name", "a", "--cmd", "exec sleep 1000"];
-    check(&run("ops:right", &start).await, 0, &["TASK_RUNNING", "done"]);
+    check(&run("ops:right", &start).await, 0, &["1 of 1 ready", "done"]);
     check(
         &run("ops:right", &["app", "run", "-d", "--name", "web-shop", "--cmd", "sleep 99"]).await,
         0,

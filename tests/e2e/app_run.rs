@@ -51,7 +51,7 @@ async fn an_app_is_created_by_one_line_and_an_update_changes_only_what_it_names(
     assert_eq!(dev.marathon.get("/v2/apps").await, json!({"apps": []}), "nothing was created");
 
     let created = dev.verb(&line).await;
-    assert!(succeeded(&created).contains("    TASK_RUNNING  shop_web."), "{created:?}");
+    assert!(succeeded(&created).contains("    running  shop_web."), "{created:?}");
     let first = running(&dev.marathon, "shop/web", 2).await;
     assert!(first.iter().all(|task| task["host"] == "127.0.0.1"), "on rack r1: {first:?}");
     let shown =
