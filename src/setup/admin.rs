@@ -16,6 +16,7 @@ use super::host;
 use super::role::Role;
 
 const POOLS: &str = "/objects/network-pools";
+const TASK_USER: &str = "/objects/configs/meros-task-user";
 const TOKENS: &str = "/objects/tokens";
 
 pub(super) struct Admin {
@@ -150,10 +151,22 @@ impl Admin {
         [Role::Marathon, Role::Batch].into_iter().filter(is_silent).collect()
     }
 
-    /// Whether some agents haven't connected to this leader yet.
-    pub(super) async fn awaits_agents(&self) -> Result<bool, Failure> {
-        let agents: Value = self.api.get("/slaves").await?;
-        Ok(!agents["recovered_slaves"][0].is_null())
+    /// The user of a framework's tasks as backups have it. Restored masters don't know the framework itself.
+    pub(super) async fn stored_task_user(&self, role: Role) -> Result<Option<String>, Failure> {
+        match self.api.get::<Value>(&format!("{TASK_USER}.{}", role.name())).await {
+            Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(None),
+            config => Ok(config?["labels"]["user"].as_str().map(str::to_owned)),
+        }
+    }
+
+    pub(super) async fn store_task_user(&self, role: Role, user: &str) -> Result<(), Failure> {
+        let text =
+            "After a restore, the user in this config's label runs the tasks that name none.\n";
+        let config = json!({"labels": {"user": user}, "spec": {"text": text}});
+        self.api
+            .call(Method::PUT, &format!("{TASK_USER}.{}", role.name()), Some(&config))
+            .await
+            .map(drop)
     }
 
     /// Whether the agent is connected.

@@ -3,9 +3,8 @@
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use meros_cli::{Failure, outln};
+use meros_cli::{Failure, errln};
 use meros_proto::versions::REGISTERED_HEADER;
 use meros_runtime::tls::certificate::agent_name;
 use meros_runtime::tls::identity::Identity;
@@ -15,11 +14,8 @@ use tokio::net::TcpStream;
 use super::admin::Admin;
 use super::host::{self, Mark, at};
 use super::role::{self, DATA, Role, Settings};
-use super::services::{require, retry};
+use super::services::require;
 use super::{gateway, plan, users};
-
-/// Without a standby to tell them, agents need over 30 s to notice that their leader is gone.
-const AGENTS_WAIT_MAX: Duration = Duration::from_secs(45);
 
 /// Gives a role beside the master the tokens that it lacks.
 pub(super) async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
@@ -50,10 +46,15 @@ pub(super) async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
         return Ok(());
     }
     let (file, settings) = (host::token_file(role.name()), host::settings(role)?);
+    let principal = settings.get("MESOS_AUTHENTICATION_PRINCIPAL").unwrap_or(role.name());
     if !file.exists() {
-        // After a restore, the masters know only the frameworks that have tasks.
-        let of_marathon = user_in_cluster(Role::Marathon, admin).await?;
-        adopt_task_user(role, user_in_cluster(role, admin).await?.or(of_marathon))?;
+        let name = settings.get("FRAMEWORK_NAME").unwrap_or(role.name());
+        let stored = admin.stored_task_user(role).await?;
+        adopt_task_user(role, admin.user_of_framework(name, principal).await?.or(stored))?;
+    }
+    // A full store, or one whose key is lost, must not keep the framework from starting.
+    if let Err(failure) = record_task_user(role, admin).await {
+        errln!("warning: backups may lack the user of the tasks of {role}: {}", failure.what());
     }
     let (name, present) =
         (token_name(role.name(), own_address(&settings)?), admin.name_of_token(&file).await?);
@@ -63,35 +64,12 @@ pub(super) async fn equip(role: Role, admin: &Admin) -> Result<(), Failure> {
         fs::copy(&file, former_token_file(role)).map_err(at(&file))?;
     }
     if present.is_none() || is_outdated {
-        let token =
-            admin.create_token(&name, principal_of(role, &settings), "system-framework").await?;
+        let token = admin.create_token(&name, principal, "system-framework").await?;
         Mark::Restart(role).set()?;
         host::write(&file, &(token + "\n"), 0o600)?;
     }
     users::give_tree(&file, &users::service_user()?).map_err(at(&file))?;
     host::change(role, |own| own.set("MESOS_AUTHENTICATION_SECRET_FILE", file.display()))
-}
-
-/// Restored masters learn the user of Marathon's tasks from the agents. Those may be lost too, so this never fails.
-pub(super) async fn await_task_user(admin: &Admin) {
-    let is_settled = async || {
-        let is_known = user_in_cluster(Role::Marathon, admin).await?.is_some();
-        require(is_known || !admin.awaits_agents().await?, "no agent has reported a task")
-    };
-    if !host::token_file(Role::Marathon.name()).exists() {
-        outln!("Waiting up to {AGENTS_WAIT_MAX:?} for the agents of the backup.");
-        let _ = retry(AGENTS_WAIT_MAX, is_settled).await;
-    }
-}
-
-async fn user_in_cluster(role: Role, admin: &Admin) -> Result<Option<String>, Failure> {
-    let settings = host::settings(role)?;
-    let name = settings.get("FRAMEWORK_NAME").unwrap_or(role.name());
-    admin.user_of_framework(name, principal_of(role, &settings)).await
-}
-
-fn principal_of(role: Role, settings: &Settings) -> &str {
-    settings.get("MESOS_AUTHENTICATION_PRINCIPAL").unwrap_or(role.name())
 }
 
 /// A converted cluster has kept the user of its tasks, who must not depend on which server leads.
@@ -100,6 +78,17 @@ fn adopt_task_user(role: Role, in_cluster: Option<String>) -> Result<(), Failure
     match in_cluster.filter(|it| has_default && !it.is_empty() && it != users::SERVICE_USER) {
         Some(user) => host::change(role, |own| own.set("MESOS_USER", &user)),
         None => Ok(()),
+    }
+}
+
+/// A new cluster needs no record.
+async fn record_task_user(role: Role, admin: &Admin) -> Result<(), Failure> {
+    let (settings, stored) = (host::settings(role)?, admin.stored_task_user(role).await?);
+    match settings.get("MESOS_USER") {
+        Some(user) if user != stored.as_deref().unwrap_or(users::TASK_USER) => {
+            admin.store_task_user(role, user).await
+        }
+        _ => Ok(()),
     }
 }
 

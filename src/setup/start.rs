@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 
 use super::address::{self, Move};
 use super::admin::Admin;
-use super::equip::{await_task_user, check, equip, revoke_former_tokens, token_name};
+use super::equip::{check, equip, revoke_former_tokens, token_name};
 use super::flags::{FollowAddress, Init, Join, Options};
 use super::host::{self, Mark, at};
 use super::plan::networks::{self, Abilities, POOL};
@@ -31,9 +31,6 @@ use super::services::{Services, require};
 use super::supervisor::Supervisor;
 use super::{contexts, systemd, users};
 use crate::doctor;
-
-/// The file in the master's work directory with the digest of the backup that it was made from.
-const RESTORED_FROM: &str = "restored-from";
 
 const AFTER_REMOVAL: &str = "A host that was removed joins again after `meros leave --force`";
 
@@ -322,11 +319,6 @@ impl Start<'_> {
                 Mark::Restart(role).set()?;
             }
         }
-        if let Some(admin) = &admin
-            && is_restored()?
-        {
-            await_task_user(admin).await;
-        }
         for role in &others {
             self.start_beside_master(*role, admin.as_ref()).await?;
         }
@@ -498,14 +490,12 @@ fn find(role: Role, options: &Options) -> Result<Found, Failure> {
     })
 }
 
-fn is_restored() -> Result<bool, Failure> {
-    Ok(host::settings(Role::Master)?.work_dir(Role::Master).join(RESTORED_FROM).exists())
-}
-
 /// Creates the master from a backup, unless it was created from this one.
 fn restore((file, key_file): Backup<'_>, work_dir: &Path) -> Result<(), Failure> {
-    let (digest, record) =
-        (Digest::of(&fs::read(file).map_err(at(file))?).to_string(), work_dir.join(RESTORED_FROM));
+    let (digest, record) = (
+        Digest::of(&fs::read(file).map_err(at(file))?).to_string(),
+        work_dir.join("restored-from"),
+    );
     if fs::read_to_string(&record).is_ok_and(|it| it == digest) {
         return Ok(());
     }
