@@ -406,6 +406,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "meros-compose",
         &[
+            "meros-archive",
             "meros-draft",
             "meros-proto",
             "meros-runtime",

@@ -1,6 +1,7 @@
 //! Copies files as `docker cp` does: one side [`pack`]s a tar archive, and the other [`unpack`]s it.
 //! For volumes, [`pack_exactly`] and [`unpack_exactly`] also keep holes and extended attributes, and
-//! [`changes`] makes one folder equal to another.
+//! [`changes`] makes one folder equal to another. What a user sends of a project is a [`Selection`] in a
+//! [`ReproducibleArchive`].
 //!
 //! Neither side trusts the other, nor the processes that change its files meanwhile. All calls block, and have the
 //! rights of the calling thread.
@@ -11,7 +12,9 @@
 pub mod changes;
 mod pack;
 mod repack;
+mod reproducible;
 mod root;
+mod selection;
 mod unpack;
 
 mod destination;
@@ -25,7 +28,9 @@ mod tests;
 
 pub use pack::{Links, name_of, pack, pack_exactly};
 pub use repack::{Repacking, repack};
+pub use reproducible::ReproducibleArchive;
 pub use root::Root;
+pub use selection::Selection;
 pub use unpack::{Unpacking, unpack, unpack_exactly};
 
 /// Each level of folders takes a descriptor.

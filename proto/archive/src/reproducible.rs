@@ -1,0 +1,99 @@
+//! Writes archives that depend only on names, contents and modes, so that a new checkout has the same digest.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use tar::{Builder, EntryType, Header};
+
+use crate::root::about;
+
+/// Entries have no times or owners, and only their owner may write to files.
+pub struct ReproducibleArchive<W: Write> {
+    builder: Builder<W>,
+    folder_mode: u32,
+}
+
+impl<W: Write> ReproducibleArchive<W> {
+    /// All folders get `folder_mode`.
+    pub fn new(output: W, folder_mode: u32) -> Self {
+        Self { builder: Builder::new(output), folder_mode }
+    }
+
+    /// Adds the file or folder `top` under `name`, with the paths below it that a [`Selection`](crate::Selection) has
+    /// listed. Only `top` itself is followed if it is a link. Sockets and devices are left out.
+    ///
+    /// # Errors
+    /// They name the file.
+    pub fn add(&mut self, name: &Path, top: &Path, below: &[PathBuf]) -> io::Result<()> {
+        let failed = |path: &Path, error| about(path.display().to_string(), error);
+        let real = fs::canonicalize(top).map_err(|error| failed(top, error))?;
+        self.add_entry(name, &real).map_err(|error| failed(top, error))?;
+        below.iter().try_for_each(|relative| {
+            let path = top.join(relative);
+            self.add_entry(&name.join(relative), &path).map_err(|error| failed(&path, error))
+        })
+    }
+
+    /// Adds a file that is in memory.
+    ///
+    /// # Errors
+    /// Those of the output.
+    pub fn add_bytes(&mut self, name: &Path, bytes: &[u8]) -> io::Result<()> {
+        let mut header = header(EntryType::Regular, 0o644, bytes.len() as u64);
+        self.builder.append_data(&mut header, name, bytes)
+    }
+
+    /// Adds an empty folder.
+    ///
+    /// # Errors
+    /// Those of the output.
+    pub fn add_folder(&mut self, name: &Path) -> io::Result<()> {
+        let mut header = header(EntryType::Directory, self.folder_mode, 0);
+        self.builder.append_data(&mut header, name, io::empty())
+    }
+
+    /// Ends the archive, and returns the output.
+    ///
+    /// # Errors
+    /// Those of the output.
+    pub fn finish(self) -> io::Result<W> {
+        self.builder.into_inner()
+    }
+
+    fn add_entry(&mut self, name: &Path, path: &Path) -> io::Result<()> {
+        let found = fs::symlink_metadata(path)?;
+        if found.is_dir() {
+            self.add_folder(name)
+        } else if found.is_symlink() {
+            let mut header = header(EntryType::Symlink, 0o777, 0);
+            self.builder.append_link(&mut header, name, fs::read_link(path)?)
+        } else if found.is_file() {
+            let mode = found.permissions().mode() & 0o755;
+            let mut content = File::open(path)?.take(found.len());
+            self.builder.append_data(
+                &mut header(EntryType::Regular, mode, found.len()),
+                name,
+                &mut content,
+            )?;
+            match content.limit() {
+                0 => Ok(()),
+                _ => Err(io::Error::other("it has changed while it was read")),
+            }
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn header(kind: EntryType, mode: u32, bytes: u64) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_mode(mode);
+    header.set_size(bytes);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header
+}
