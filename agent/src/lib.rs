@@ -46,6 +46,7 @@ pub use link::{Backoff, Masters, translate};
 pub use meros_agent_base::host::Host;
 pub use meros_agent_containers::{containerizer, host_probes, launcher};
 pub use meros_agent_members as networks;
+pub use meros_images::ClusterRegistry;
 pub use meros_images::tree::remove as remove_tree;
 pub use meros_runtime::server::Bound;
 pub use run::run;

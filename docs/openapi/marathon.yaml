@@ -589,6 +589,17 @@ paths:
                         routeNotes: {type: array, items: {type: string}, description: 'Why the route is not stored, and labels of marathon-lb without effect'}
                         lastRestart: {type: object, properties: {taskId: {type: string}, at: {type: string}}}
         default: {$ref: '#/components/responses/Error'}
+  /v2/digests:
+    get:
+      operationId: listDigests
+      summary: The digests of images and files that apps, pods and their revisions refer to (only in Meros)
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, properties: {digests: {type: array, items: {type: string}}}}
+        default: {$ref: '#/components/responses/Error'}
   /v2/space/{namespace}:
     parameters:
     - {name: namespace, in: path, required: true, schema: {type: string}}

@@ -525,6 +525,56 @@ paths:
       responses:
         '204': {description: The receiver has taken it}
         default: {$ref: '#/components/responses/Error'}
+  /images/copies:
+    get:
+      operationId: getImageCopies
+      summary: The images that too few servers have. The registry itself is at /v2/images, as the OCI distribution specification describes
+      parameters:
+        - {name: namespace, in: query, schema: {type: string}, description: 'Without one, all that the caller may view'}
+      responses:
+        '200':
+          description: Images are named as in `shop/web:1`
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  lost: {type: array, items: {type: string}, description: No server that has answered has all of their parts}
+                  endangered: {type: array, items: {type: string}, description: Fewer than a majority of the servers have them}
+                  silent_servers: {type: array, items: {type: string}}
+        default: {$ref: '#/components/responses/Error'}
+  /images/import:
+    post:
+      operationId: importBlob
+      summary: Store a file of a task's sandbox as a blob. The caller must be able to download that file
+      parameters:
+        - {$ref: '#/components/parameters/namespace'}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [digest, agent, path]
+              properties:
+                digest: {type: string, description: That of the file}
+                agent: {type: string, description: The agent's id}
+                path: {type: string, description: As for the agent's /files/download}
+      responses:
+        '204': {description: A majority of the servers has it}
+        default: {$ref: '#/components/responses/Error'}
+  /images/prune:
+    post:
+      operationId: pruneBlobs
+      summary: Remove the blobs of a namespace that no tag, revision, job or task refers to
+      parameters:
+        - {$ref: '#/components/parameters/namespace'}
+        - {name: older_than, in: query, schema: {type: string, default: 10m}, description: Newer ones may belong to a push that is under way}
+      responses:
+        '200':
+          description: What was removed
+          content: {application/json: {schema: {type: object, properties: {blobs: {type: integer}, bytes: {type: integer}}}}}
+        default: {$ref: '#/components/responses/Error'}
   /backups/run:
     parameters:
       - {$ref: '#/components/parameters/backup'}

@@ -152,6 +152,7 @@ impl Admission {
             };
         }
         Some(match Route::of(path) {
+            None if blob_access(request).is_some_and(|it| it.is_of_host) => return None,
             Some(Route::Health) => return None,
             _ if self.guard.is_cluster() && sso::Route::of(request).is_some() => return None,
             _ if is_read(request.method()) && front::is_ping(path) => return None,
@@ -181,6 +182,7 @@ impl Admission {
 fn may_change<T>(request: &Request<T>) -> bool {
     match Route::of(request.uri().path()) {
         _ if is_grpc(request) => false,
+        None if blob_access(request).is_some_and(|it| it.is_transfer) => false,
         // Anybody may send these. They count once their answer names a user.
         _ if sso::Route::of(request).is_some() => false,
         Some(Route::Scheduler | Route::Health | Route::Version | Route::Redirect) => false,
@@ -192,6 +194,12 @@ fn may_change<T>(request: &Request<T>) -> bool {
         Some(Route::LoggingToggle) => request.uri().query().is_some(),
         _ => !request.method().is_safe(),
     }
+}
+
+/// `None` unless it is for the cluster's registry, or for another master's copy of a blob.
+pub(crate) fn blob_access<T>(request: &Request<T>) -> Option<meros_master_blobs::Access> {
+    let party = request.extensions().get::<Connection>().and_then(|it| it.party);
+    meros_master_blobs::access_of(request.method(), request.uri().path(), party)
 }
 
 fn is_input<T>(request: &Request<T>) -> bool {

@@ -22,6 +22,7 @@ use std::thread::JoinHandle;
 use meros_access::Guard;
 use meros_master_alerts::Alerts;
 use meros_master_backup::scheduled::Backups;
+use meros_master_blobs::Blobs;
 use meros_master_core::{Answer, Config as CoreConfig, FaultDomain, Input, Master, TrustOrder};
 use meros_master_gateway as gateway;
 use meros_master_gateway::Gateways;
@@ -74,6 +75,16 @@ pub(crate) struct Leadership {
     usage: Arc<Usage>,
 }
 
+/// What every master has, and a leadership builds on.
+#[derive(Clone)]
+pub(crate) struct Lasting {
+    pub(crate) store: StoreHandle,
+    pub(crate) endpoints: Hub,
+    pub(crate) secrets: Arc<Secrets>,
+    pub(crate) history: Arc<Recorder>,
+    pub(crate) blobs: Arc<Blobs>,
+}
+
 /// Why a leadership ended without [`Leadership::stop`].
 pub(crate) enum EndReason {
     /// The core panicked, or its records could not be committed.
@@ -92,7 +103,7 @@ impl Leadership {
         guard: Guard,
         port: u16,
         node: Node<Registry>,
-        (store, endpoints, secrets, history): (StoreHandle, Hub, Arc<Secrets>, Arc<Recorder>),
+        Lasting { store, endpoints, secrets, history, blobs }: Lasting,
         number: u64,
     ) -> io::Result<(Self, Handlers)> {
         let registry = node.read_state(|registry| registry.state().clone())?;
@@ -127,7 +138,7 @@ impl Leadership {
         });
 
         let (api, services, rendering) =
-            start_features(config, &term, &runner, endpoints, secrets)?;
+            start_features(config, &term, &runner, endpoints, secrets, blobs)?;
         term.spawn(history::record_ends(Arc::clone(&term), history));
         if let Some(path) = config.whitelist.clone() {
             let mut whitelist = Whitelist::new(path, runner.inbox());
@@ -194,6 +205,7 @@ fn start_features(
     runner: &Runner<Input>,
     endpoints: Hub,
     secrets: Arc<Secrets>,
+    blobs: Arc<Blobs>,
 ) -> io::Result<(Arc<Api>, Routes, JoinHandle<()>)> {
     let gateways = Gateways::new(Arc::clone(&secrets), term.connections.changes.clone());
     let source = ViewSource::new(term, Arc::clone(&gateways), runner.metrics());
@@ -212,8 +224,10 @@ fn start_features(
         namespaces: NamespaceFeed::new(term.objects.clone(), runner.inbox()),
         networks: Networks::start(term, config.network_pool.clone()),
         backups: Backups::start(term, Arc::clone(&secrets)),
+        blobs,
         alerts: Alerts::new(term, Arc::clone(&secrets)),
     });
+    meros_master_blobs::collection::start(term);
     api.alerts.lead(AlertSource::new(&api));
     secrets.lead(Arc::<Api>::downgrade(&api));
     term.spawn(Arc::clone(&api.namespaces).run());

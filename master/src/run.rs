@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, OptionFuture};
 use meros_access::{Audience, Guard, GuardError};
+use meros_master_blobs::Blobs;
 use meros_master_raft::RequestError;
 use meros_master_secrets as secrets;
 use meros_master_secrets::{PeerService, Secrets};
@@ -48,7 +49,7 @@ use crate::admission::Admission;
 use crate::api_tokens::TokenCheck;
 use crate::config::Config;
 use crate::history::Recorder;
-use crate::leadership::{EndReason, Leadership};
+use crate::leadership::{EndReason, Lasting, Leadership};
 use crate::object_routes::ObjectRoutes;
 use crate::server::{AgentHandler, Handlers, SharedHandlers};
 use crate::sso::{self, SignOn};
@@ -272,6 +273,14 @@ async fn run_role(
         started: Instant::now(),
     };
     let stop_serving = CancellationToken::new();
+    let blobs = Blobs::new(meros_master_blobs::Parts {
+        objects: objects.clone(),
+        masters: node.clone(),
+        address: address.internal.clone(),
+        guard: guard.clone(),
+        work_dir: work_dir.path().to_owned(),
+    });
+    let copying = AbortOnDropHandle::new(spawn(Arc::clone(&blobs).run()));
     let objects = ObjectRoutes::filter(objects, &secrets, guard.clone(), stop_serving.clone());
     let health = crate::plugins::filter(programs.clone(), guard.clone());
     let standby = Handlers { http: standby.filter(), agents };
@@ -299,10 +308,7 @@ async fn run_role(
         port,
         address,
         node,
-        store: store.clone(),
-        endpoints,
-        secrets,
-        history,
+        lasting: Lasting { store: store.clone(), endpoints, secrets, history, blobs },
         identities,
         leader,
         handlers,
@@ -328,14 +334,15 @@ async fn run_role(
         EnrolmentServer::new(EnrolmentService::new(role.node.clone(), stop_serving.clone()));
     let grpc = Routes::new(masters)
         .add_service(enrolments)
-        .add_service(SecretPeersServer::new(PeerService(Arc::clone(&role.secrets))))
+        .add_service(SecretPeersServer::new(PeerService(Arc::clone(&role.lasting.secrets))))
         .add_service(state)
         .add_service(table)
         .prepare();
+    let blobs = Arc::clone(&role.lasting.blobs).filter();
     let serving = crate::server::serve(
         listener,
         current_handlers,
-        SharedHandlers { admission, sign_on, revocations, grpc, objects, plugins: health },
+        SharedHandlers { admission, sign_on, revocations, grpc, objects, blobs, plugins: health },
         role.node.clone(),
         BrowserPolicy::new(bound.address.ip(), &role.config.hostname),
         security,
@@ -386,9 +393,10 @@ async fn run_role(
     drop(serving_endpoints);
     stop_serving.cancel();
     drop(renewing);
-    // It holds the store's database, which the next master in this process opens.
+    // They hold the store's database, which the next master in this process opens.
     following.abort();
-    let _ = following.await;
+    copying.abort();
+    let _ = tokio::join!(following, copying);
     serving.await.expect("the server does not panic");
     receiving.await.expect("no message makes it panic");
     drop((role, store));
@@ -417,10 +425,7 @@ struct Role {
     /// The address of this master.
     address: MasterAddress,
     node: Node<Registry>,
-    store: StoreHandle,
-    endpoints: Hub,
-    secrets: Arc<Secrets>,
-    history: Arc<Recorder>,
+    lasting: Lasting,
     /// This master's certificate.
     identities: Identities,
     /// The leader's address.
@@ -478,13 +483,8 @@ impl Role {
         match status {
             RaftStatus::Leading { term } if self.leadership.is_none() => {
                 let (config, guard, node) = (&self.config, self.guard.clone(), self.node.clone());
-                let shared = (
-                    self.store.clone(),
-                    self.endpoints.clone(),
-                    Arc::clone(&self.secrets),
-                    Arc::clone(&self.history),
-                );
-                let begun = Leadership::begin(config, guard, self.port, node, shared, term).await;
+                let lasting = self.lasting.clone();
+                let begun = Leadership::begin(config, guard, self.port, node, lasting, term).await;
                 let (leadership, handlers) = begun.map_err(RunError::Thread)?;
                 self.leadership = Some(leadership);
                 self.handlers.send_replace(handlers);

@@ -32,7 +32,7 @@ use tower::ServiceExt;
 use warp::filters::BoxedFilter;
 use warp::reply::Response;
 
-use crate::admission::Admission;
+use crate::admission::{Admission, blob_access};
 use crate::front::session;
 use crate::grpc::{ENDPOINTS, STATE_STORE, is_grpc};
 use crate::paths::Route;
@@ -70,6 +70,7 @@ pub(crate) struct SharedHandlers {
     pub(crate) revocations: Revocations,
     pub(crate) grpc: Routes,
     pub(crate) objects: BoxedFilter<(Response,)>,
+    pub(crate) blobs: BoxedFilter<(Response,)>,
     pub(crate) plugins: BoxedFilter<(Response,)>,
 }
 
@@ -92,6 +93,7 @@ pub(crate) async fn serve(
     shutdown: CancellationToken,
 ) {
     let (identities, admission) = (security.identities.clone(), always.admission.clone());
+    let revocations = always.revocations.clone();
     let (membership, status, stopping) = (node.membership(), node.status(), shutdown.clone());
     let service = tower::service_fn(move |mut request: Request<Incoming>| {
         apply_revocations(&always.revocations, &mut request);
@@ -128,6 +130,7 @@ pub(crate) async fn serve(
                     }
                     let http = match request.uri().path() {
                         path if path.starts_with(object_routes::PREFIX) => always.objects,
+                        _ if blob_access(&request).is_some() => always.blobs,
                         path if path == Route::Plugins.path() => always.plugins,
                         _ => handlers.borrow().http.clone(),
                     };
@@ -171,7 +174,11 @@ pub(crate) async fn serve(
             answer
         })
     });
-    let service = tower::service_fn(move |request| {
+    let service = tower::service_fn(move |mut request| {
+        // There a certificate takes the place of a credential.
+        if blob_access(&request).is_some() {
+            apply_revocations(&revocations, &mut request);
+        }
         let (service, admission) = (service.clone(), admission.clone());
         async move {
             let is_front = admission.is_cluster() && !is_grpc(&request);

@@ -38,6 +38,8 @@ pub enum Gate {
     StolenAuthority,
     /// What needs attention is sent to receivers.
     Alerts,
+    /// The masters store images and projects' files.
+    Blobs,
 }
 
 /// Something was asked for that has to wait until the upgrade is finalized.
@@ -86,6 +88,7 @@ impl Gate {
         Self::HostPolicy,
         Self::StolenAuthority,
         Self::Alerts,
+        Self::Blobs,
     ];
 
     /// The first version that allows it.
@@ -107,6 +110,7 @@ impl Gate {
             Self::HostPolicy => "fast replacement of dead hosts",
             Self::StolenAuthority => "way to shut out a stolen server",
             Self::Alerts => "alerts",
+            Self::Blobs => "registry of its own",
         }
     }
 }

@@ -93,12 +93,16 @@ pub fn architecture_of(platform: &str) -> Option<&str> {
     })
 }
 
+/// The built-in runtime's seccomp profile for programs that build images, as in `security-opt=seccomp=build`.
+pub const BUILD_PROFILE: &str = "build";
+
 fn is_built_in_security_option(value: &str) -> bool {
     let parts = value.split_once([':', '=']).unwrap_or((value, "true"));
     matches!(
         parts,
         ("no-new-privileges", "true" | "false")
             | ("seccomp" | "apparmor", "unconfined")
+            | ("seccomp", BUILD_PROFILE)
             | ("label", "disable")
     )
 }

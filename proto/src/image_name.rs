@@ -4,6 +4,8 @@ use std::fmt;
 
 /// The registry of names without a host.
 pub const DEFAULT_REGISTRY: &str = "docker.io";
+/// The registry of the cluster's own images. Agents get them from the masters, and never look this name up.
+pub const CLUSTER_REGISTRY: &str = "meros.internal";
 
 /// The greatest length of a name without its tag and digest, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -58,6 +60,22 @@ impl ImageName {
         matches!(self.registry(), DEFAULT_REGISTRY | "index.docker.io")
     }
 
+    /// Whether it is in the cluster's own registry.
+    pub fn is_of_cluster(&self) -> bool {
+        self.registry() == CLUSTER_REGISTRY
+    }
+
+    /// For one of the cluster's own: its namespace, and its name there, which is empty if it lacks one.
+    pub fn in_cluster(&self) -> Option<(&str, &str)> {
+        let path = self.is_of_cluster().then(|| split_host(&self.name).1)?;
+        Some(path.split_once('/').unwrap_or((path, "")))
+    }
+
+    /// Its tag, unless it has only a digest.
+    pub fn tag(&self) -> Option<&str> {
+        self.tag.as_deref()
+    }
+
     /// Its path in the registry.
     pub fn repository(&self) -> String {
         let path = split_host(&self.name).1;
@@ -91,6 +109,18 @@ impl fmt::Display for ImageName {
         }
         self.digest.iter().try_for_each(|digest| write!(f, "@{digest}"))
     }
+}
+
+/// The 64 digits of `sha256:DIGITS`, which are safe in paths and URLs.
+pub fn sha256_digits(digest: &str) -> Option<&str> {
+    let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    digest.strip_prefix("sha256:").filter(|it| it.len() == 64 && it.bytes().all(is_digit))
+}
+
+/// The digits of each SHA-256 digest that occurs in a text or an encoded message.
+pub fn sha256_digits_in(bytes: &[u8]) -> impl Iterator<Item = &str> {
+    let candidates = bytes.windows("sha256:".len() + 64).filter(|it| it.starts_with(b"sha256:"));
+    candidates.filter_map(|it| sha256_digits(str::from_utf8(it).ok()?))
 }
 
 /// Docker Hub has several names.

@@ -96,6 +96,14 @@ labels! {
     COMPOSE_SERVICE = "MEROS_COMPOSE_SERVICE", [App, Job];
     /// Of such an app or job: whose defaults it has, `compose` or `swarm`.
     COMPOSE_DEFAULTS = "MEROS_COMPOSE_DEFAULTS", [App, Job];
+    /// Of such an app or job: the project's folders that aren't those of the host, as JSON.
+    COMPOSE_FOLDERS = "MEROS_COMPOSE_FOLDERS", [App, Job];
+    /// Of such an app: the domains that `meros deploy` has added to those of its file, separated by commas.
+    COMPOSE_DOMAINS = "MEROS_COMPOSE_DOMAINS", [App];
+    /// Of an app: its image with the digest that its tasks run. `resolve` asks for the one that the tag has now.
+    IMAGE = "MEROS_IMAGE", [App];
+    /// Of a task: files of the cluster's blobs that are mounted in its container, as JSON.
+    FILES = "MEROS_FILES", [App, Job];
 
     /// Of a task in a named network: the id of its app, pod or job, by which rules select it.
     APP = "MEROS_APP", [];

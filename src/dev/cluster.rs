@@ -35,6 +35,8 @@ pub(super) struct Plan {
     task_ports: Vec<RangeInclusive<u16>>,
     /// Those that the agents have beside the built-in one.
     container_runtimes: Vec<Arc<dyn RuntimeFactory>>,
+    /// Their way to the cluster's images.
+    registry: meros_agent::ClusterRegistry,
     /// More words of Marathon's command line.
     marathon_words: Vec<String>,
     plugins_dir: Option<Directory>,
@@ -48,6 +50,7 @@ impl Plan {
     pub(super) fn of(
         flags: Flags,
         container_runtimes: Vec<Arc<dyn RuntimeFactory>>,
+        registry: meros_agent::ClusterRegistry,
     ) -> Result<Self, Failure> {
         let master_port = ports::choose("master", flags.master_port, 5050)?;
         let marathon_port = ports::choose("marathon", flags.marathon_port, 8080)?;
@@ -90,6 +93,7 @@ impl Plan {
             gateway_ports,
             task_ports,
             container_runtimes,
+            registry,
             marathon_words: flags.marathon.words,
             plugins_dir,
             networks,
@@ -307,6 +311,7 @@ async fn start_agents(
         config.networks.cluster_network = config.shared_networks.is_some();
         let all_ports = plan.task_ports.iter().map(|it| ((*it.start()).into(), (*it.end()).into()));
         config.unpublished_ports = Ranges::from_pairs(all_ports).ok();
+        config.containers.cluster_registry = plan.registry.clone();
         let container_runtimes = plan.container_runtimes.clone();
         let plugins = Plugins { container_runtimes, ..Plugins::default() };
         let bound = group.start(format!("agent {number}"), config, plugins, agent).await?;

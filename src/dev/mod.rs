@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use meros_agent::ClusterRegistry;
 use meros_cli::{Api, Definitions, EXIT_FAILED, Failure, Follower, Progress, fail, outln};
 use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::containers::RuntimeKind;
@@ -77,7 +78,8 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
         Ok(apps) => apps,
         Err(failure) => return fail(EXIT_NOT_STARTED, failure),
     };
-    let runtimes = match container_runtimes(&apps) {
+    let registry = ClusterRegistry::default();
+    let runtimes = match container_runtimes(&apps, &registry) {
         Ok(runtimes) => runtimes,
         Err(failure) => return fail(EXIT_NOT_STARTED, failure),
     };
@@ -86,7 +88,7 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
         Err(error) => return fail(EXIT_NOT_STARTED, error),
     };
     runtime.block_on(async {
-        let (plan, shutdown) = match (Plan::of(flags, runtimes), signal::shutdown()) {
+        let (plan, shutdown) = match (Plan::of(flags, runtimes, registry), signal::shutdown()) {
             (Ok(plan), Ok(shutdown)) => (plan, shutdown),
             (Err(failure), _) => return fail(EXIT_NOT_STARTED, failure),
             (_, Err(error)) => return fail(EXIT_NOT_STARTED, error),
@@ -112,9 +114,13 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
 ///
 /// # Errors
 /// An app needs Docker and there is none: Marathon would try to start it forever.
-fn container_runtimes(apps: &Definitions) -> Result<Vec<Arc<dyn RuntimeFactory>>, Failure> {
+fn container_runtimes(
+    apps: &Definitions,
+    registry: &ClusterRegistry,
+) -> Result<Vec<Arc<dyn RuntimeFactory>>, Failure> {
     let mut docker = docker_flags()?;
     docker.registries = cluster::flags::<meros_agent::containerizer::Flags>(&[])?.image_settings();
+    docker.registries.cluster = registry.clone();
     // Naming a socket that doesn't exist is the only way to do without the host's daemon here.
     let runtimes = containerizers::factories(None, &docker).map_err(Failure::new)?;
     let has_docker = runtimes.iter().any(|it| it.kind() == RuntimeKind::Docker && !it.is_standby());

@@ -238,6 +238,20 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-volumes",
         ],
     ),
+    (
+        "meros-master-blobs",
+        &[
+            "meros-access",
+            "meros-api",
+            "meros-master-core",
+            "meros-master-term",
+            "meros-namespaces",
+            "meros-objects",
+            "meros-plugin-api",
+            "meros-proto",
+            "meros-runtime",
+        ],
+    ),
     ("meros-master-alerts-core", &["meros-objects", "meros-proto"]),
     (
         "meros-master-alerts",
@@ -262,6 +276,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-master-alerts",
             "meros-notify",
             "meros-master-backup",
+            "meros-master-blobs",
             "meros-master-core",
             "meros-master-gateway",
             "meros-master-secrets",

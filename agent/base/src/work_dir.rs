@@ -63,6 +63,9 @@ pub const VOLUMES: &str = "cluster-volumes-v1";
 /// The directory in it with the `VOLUME`s of images that are kept for restarts.
 pub const IMAGE_VOLUMES: &str = "image-volumes-v1";
 
+/// Each container's copy of the files that were sent to the cluster for it.
+pub const SENT_FILES: &str = "sent-files-v1";
+
 /// What releases before 0.3.0 left open to other users, apart from sandboxes and volumes.
 const FORMERLY_OPEN: [&str; 8] = [
     LOG,

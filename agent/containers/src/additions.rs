@@ -83,12 +83,13 @@ impl Additions {
     }
 }
 
-/// A file of the agent's that a container may read.
+/// A file or folder of the agent's that a container gets.
 #[derive(Debug, Clone)]
 pub struct AddedFile {
     pub source: PathBuf,
     /// Relative to the sandbox, or absolute.
     pub container_path: String,
+    pub read_only: bool,
 }
 
 /// Those of all prepared containers, until they are released. Clones share them.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId, IdError, OperationId, TaskId};
-use meros_proto::labels::{APP, KILL_DELAY, KILL_DELAY_MAX};
+use meros_proto::labels::{APP, FILES, KILL_DELAY, KILL_DELAY_MAX};
 use meros_proto::link;
 use meros_proto::resources::{
     Conversion, EncodedError, ReservationFormat, ResourceError, Resources,
@@ -99,6 +99,9 @@ impl TaskSpec {
         let has_plugins = labels.any(|it| it.key().starts_with(crate::task::PLUGIN_LABEL));
         let unprepared = || "plugins can't prepare the tasks of a custom executor".to_owned();
         let problem = problem.or_else(|| (has_plugins && !ours).then(unprepared));
+        let has_files = label(&info, FILES).is_some();
+        let unsent = || "the tasks of a custom executor can't mount sent files".to_owned();
+        let problem = problem.or_else(|| (has_files && !ours).then(unsent));
         let unmounted = || "a custom executor's volumes belong in its own container".to_owned();
         let problem =
             problem.or_else(|| (!ours && has_volumes(info.container.as_deref())).then(unmounted));
@@ -119,7 +122,8 @@ impl TaskSpec {
                 && (info.command.as_ref().is_some_and(brings_along)
                     || has_own_secrets(&info)
                     || has_volumes(info.container.as_deref())
-                    || has_plugins),
+                    || has_plugins
+                    || has_files),
             executor: executor.map(Arc::new),
             needs,
             problem,

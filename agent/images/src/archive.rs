@@ -22,7 +22,7 @@ pub(crate) enum Archive {
 
 /// An entry of `manifest.json`.
 #[derive(Deserialize)]
-struct SavedImage {
+struct SavedEntry {
     config: PathBuf,
     #[serde(rename = "repotags")]
     repo_tags: Option<Vec<String>>,
@@ -64,7 +64,7 @@ impl Archive {
         )))
     }
 
-    fn index(file: File) -> io::Result<Self> {
+    pub(crate) fn index(file: File) -> io::Result<Self> {
         let (mut files, mut links) = (HashMap::new(), Vec::new());
         for entry in tar::Archive::new(&file).entries_with_seek()? {
             let entry =
@@ -83,6 +83,24 @@ impl Archive {
         Ok(Self::Tar(file, files))
     }
 
+    /// The names that it gives its images. Those of an OCI layout may be only tags.
+    pub(crate) fn names(&self) -> io::Result<Vec<String>> {
+        if let Ok(saved) = self.read("manifest.json".as_ref()) {
+            let saved: Vec<SavedEntry> = manifest::parse("manifest.json", &saved)?;
+            return Ok(saved
+                .into_iter()
+                .filter_map(|it| it.repo_tags?.into_iter().next())
+                .collect());
+        }
+        let index = self.read("index.json".as_ref()).map_err(|_| {
+            io::Error::other("it is neither an archive of `docker save` nor an OCI layout")
+        })?;
+        Ok(match Manifest::parse(&index)? {
+            Manifest::Index(index) => index.iter().filter_map(reference_of).cloned().collect(),
+            Manifest::Image { .. } => Vec::new(),
+        })
+    }
+
     /// Returns the image's configuration, and the files of its layers.
     pub(crate) fn resolve(
         &self,
@@ -95,8 +113,8 @@ impl Archive {
         };
         let missing = || io::Error::other("the archive has no image with this name and tag");
         if let (None, Ok(saved)) = (image.digest(), self.read("manifest.json".as_ref())) {
-            let saved: Vec<SavedImage> = manifest::parse("manifest.json", &saved)?;
-            let matches = |it: &SavedImage| {
+            let saved: Vec<SavedEntry> = manifest::parse("manifest.json", &saved)?;
+            let matches = |it: &SavedEntry| {
                 it.repo_tags.as_ref().is_none_or(|tags| tags.is_empty() || tags.iter().any(is_it))
             };
             let saved = saved.into_iter().find(matches).ok_or_else(missing)?;

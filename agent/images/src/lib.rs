@@ -26,6 +26,7 @@ mod manifest;
 mod platform;
 mod proofs;
 mod registry;
+mod saved;
 
 mod budget;
 mod decompress;
@@ -49,8 +50,9 @@ pub use layer::{LayerFormat, unpack_layer};
 pub use manifest::{Healthcheck, ProcessConfig};
 pub use meros_proto::image_name::ImageName;
 pub use platform::Platform;
-pub use registry::{InsecureRegistries, Mirror, Proxies};
+pub use registry::{ClusterRegistry, InsecureRegistries, Mirror, Proxies, download_from_cluster};
 pub use request::PullRequest;
+pub use saved::SavedImage;
 pub use seed::Seed;
 pub use settings::{Settings, Source};
 pub use store::Store;

@@ -115,6 +115,12 @@ pub struct Healthcheck {
     pub retries: Option<u32>,
 }
 
+impl Descriptor {
+    pub(crate) fn new(digest: Digest, size: u64) -> Self {
+        Self { digest, size, platform: None, annotations: None }
+    }
+}
+
 impl Manifest {
     pub(crate) fn parse(bytes: &[u8]) -> io::Result<Self> {
         #[derive(Deserialize)]

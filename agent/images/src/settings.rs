@@ -8,7 +8,7 @@ use meros_plugin_api::pulls::Pulls;
 use reqwest::Url;
 
 use crate::credentials::Keychain;
-use crate::registry::{InsecureRegistries, Mirror, Proxies, parse_url};
+use crate::registry::{ClusterRegistry, InsecureRegistries, Mirror, Proxies, parse_url};
 use meros_proto::image_name::ImageName;
 
 /// The settings of a [`Store`](crate::Store).
@@ -16,6 +16,8 @@ use meros_proto::image_name::ImageName;
 pub struct Settings {
     /// Replaces Docker Hub.
     pub default_source: Option<Source>,
+    /// Has the images whose names begin with `meros.internal`.
+    pub cluster: ClusterRegistry,
     /// Asked in this order before the registries that they stand for.
     pub mirrors: Vec<Mirror>,
     /// Registries that need no trusted certificate.
@@ -53,6 +55,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             default_source: None,
+            cluster: ClusterRegistry::default(),
             mirrors: Vec::new(),
             insecure_registries: InsecureRegistries::default(),
             certificates: "/etc/docker/certs.d".into(),

@@ -129,7 +129,9 @@ impl Store {
     /// The image, if the request needs no pull.
     pub fn cached(&self, request: &PullRequest) -> Option<Arc<Image>> {
         let index = self.index();
-        let id = index.names.get(&request.key()).filter(|_| !request.force)?;
+        // Asking the masters is cheap, and a job should run what was pushed last.
+        let may_have_moved = request.name.is_of_cluster() && request.name.digest().is_none();
+        let id = index.names.get(&request.key()).filter(|_| !request.force && !may_have_moved)?;
         index.images.get(id).cloned()
     }
 

@@ -143,10 +143,10 @@ fn mounts(
         read_only,
         kind: VolumeKind::Agent,
     };
-    let file = |AddedFile { source, container_path }| PersistentVolume {
+    let file = |AddedFile { source, container_path, read_only }| PersistentVolume {
         directory: source,
         container_path: container_path.into(),
-        read_only: true,
+        read_only,
         kind: VolumeKind::Agent,
     };
     volumes

@@ -11,9 +11,11 @@ mod hook;
 mod plugins;
 mod preparer;
 pub(crate) mod secrets;
+mod sent_files;
 mod uris;
 mod volumes;
 
 pub(crate) use hook::{Hook, Job};
 pub(crate) use plugins::TaskPlugins;
 pub(crate) use preparer::{Preparations, Preparer};
+pub(crate) use sent_files::FileCopies;

@@ -27,7 +27,7 @@ use crate::dispatch::{Driver, start_runtimes};
 use crate::error::RunError;
 use crate::executor::settings::LaunchSettings;
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
-use crate::prepare::{Hook, TaskPlugins};
+use crate::prepare::{FileCopies, Hook, TaskPlugins};
 use crate::usage::{self, Meter, Source};
 
 pub(super) struct Features {
@@ -97,6 +97,12 @@ impl Features {
             Box::new(Secrets::new(folder, client, self.places(), config.containers.userns_remap)),
             Box::new(Arc::clone(&self.volumes)),
             Box::new(self.steps.clone()),
+            Box::new(FileCopies {
+                folder: self.host.work_dir.join(work_dir::SENT_FILES),
+                registry: config.containers.cluster_registry.clone(),
+                runtimes: self.runtimes.clone(),
+                id_offset: config.containers.userns_remap,
+            }),
             Box::new(self.fetches.clone()),
         ]
     }

@@ -98,6 +98,7 @@ async fn run_role(
     standby.survey(&core, &host);
 
     let masters = trust::masters(&config, &work_dir, &membership);
+    config.containers.cluster_registry.open(masters.follow(), membership.identities());
     let (opened, networks) = networks::open(&config, &host, bound.address)?;
     let runs_networks = opened.is_some();
     // Before the containerizer, whose bridges need the DNS server.

@@ -90,6 +90,25 @@ impl Objects {
         answer.ok().filter(|it| !it.status.is_success())
     }
 
+    /// Asks the masters for an object of a kind that isn't mirrored. `name` must be valid for it.
+    ///
+    /// # Errors
+    /// They haven't said whether it exists.
+    pub async fn fetch(
+        &self,
+        kind: Kind,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Object>, String> {
+        let path = format!("/objects/{}/{name}?namespace={namespace}", kind.plural);
+        let asking = async {
+            // A framework's new leader finds its master a moment after it begins to answer.
+            self.until_known().await;
+            self.read_from_master(&path).await.map_err(|error| error.to_string())
+        };
+        timeout(2 * CATCH_UP_TIMEOUT, asking).await.unwrap_or_else(|_| Err("no answer".to_owned()))
+    }
+
     /// Reads the mirror, which can't change meanwhile.
     pub fn read<T>(&self, read: impl FnOnce(&Mirror) -> T) -> T {
         read(&self.mirror.borrow())
@@ -132,9 +151,13 @@ impl Objects {
 
     async fn version(&self, key: &Key) -> Outcome<Option<u64>> {
         let Some(path) = self.path_of(key) else { return Ok(None) };
-        let answer = self.master.send(Method::GET, &path, Vec::new()).await?;
+        Ok(self.read_from_master(&path).await?.map(|it| it.version))
+    }
+
+    async fn read_from_master(&self, path: &str) -> Outcome<Option<Object>> {
+        let answer = self.master.send(Method::GET, path, Vec::new()).await?;
         match answer.status {
-            StatusCode::OK => Ok(Some(answer.json::<Object>()?.version)),
+            StatusCode::OK => Ok(Some(answer.json()?)),
             StatusCode::NOT_FOUND => Ok(None),
             status => Err(status.to_string().into()),
         }

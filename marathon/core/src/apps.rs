@@ -24,6 +24,7 @@ mod budget;
 mod container;
 mod live;
 mod ordered;
+mod pinned_image;
 mod pod;
 mod restart;
 mod rollout;

@@ -20,6 +20,7 @@ mod events;
 mod gateway_ports;
 mod grants;
 mod groups;
+mod images;
 mod info;
 mod kills;
 mod logging;

@@ -72,6 +72,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Result<Reply, ApiError> {
         ["v2", "space", namespace] if is(Method::GET) => {
             space::show(api, &request, namespace).await
         }
+        ["v2", "digests"] if is(Method::GET) => super::images::digests(api, &request).await,
         ["v2", "queue"] if is(Method::GET) => queue::list(api, &request).await,
         ["v2", "queue", id @ .., "delay"] if is(Method::DELETE) => {
             queue::reset_delay(api, &request, &ids::from_segments(id)).await

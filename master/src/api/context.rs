@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meros_master_alerts::Alerts;
 use meros_master_backup::scheduled::Backups;
+use meros_master_blobs::Blobs;
 use meros_master_core::PatternLimits;
 use meros_master_gateway::Gateways;
 use meros_master_secrets::Secrets;
@@ -32,6 +33,7 @@ pub(crate) struct Api {
     pub(crate) namespaces: Arc<NamespaceFeed>,
     pub(crate) networks: Arc<Networks>,
     pub(crate) backups: Arc<Backups>,
+    pub(crate) blobs: Arc<Blobs>,
     pub(crate) alerts: Arc<Alerts>,
 }
 

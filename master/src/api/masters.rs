@@ -255,6 +255,11 @@ async fn remove(api: &Api, master: Progress) -> Response {
             return respond::text(StatusCode::CONFLICT, refusal);
         }
     }
+    if master.is_active
+        && let Err(why) = api.blobs.hand_over(&master.member.address).await
+    {
+        return respond::text(StatusCode::CONFLICT, why);
+    }
     change(api, Kind::Removed, master).await
 }
 

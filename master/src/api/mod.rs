@@ -24,6 +24,7 @@ pub(crate) mod files;
 mod gateways;
 mod host_signs;
 mod hosts;
+mod images;
 pub(crate) mod logging;
 mod maintenance;
 mod masters;

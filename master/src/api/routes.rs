@@ -66,6 +66,9 @@ async fn answer_other(
             files::answer(&api.guard, route, &request).await
         }
         Route::Gateways => super::gateways::answer(api, request).await,
+        Route::ImagesCopies | Route::ImagesImport | Route::ImagesPrune => {
+            super::images::answer(&api, route, request).await
+        }
         Route::Services => services::answer(&api, request).await,
         Route::Networks | Route::NetworksWhy => networks::answer(&api, route, request).await?,
         Route::Why => why::answer(&api, request).await,

@@ -74,6 +74,13 @@ pub(crate) async fn api(runner: &Runner<Input>) -> Api {
     let gateways = Gateways::new(Arc::clone(&secrets), term.connections.changes.clone());
     let source = ViewSource::new(&term, Arc::clone(&gateways), runner.metrics());
     Api {
+        blobs: meros_master_blobs::Blobs::new(meros_master_blobs::Parts {
+            objects: term.objects.clone(),
+            masters: term.masters.clone(),
+            address: String::new(),
+            guard: term.guard.clone(),
+            work_dir: config.work_dir.clone(),
+        }),
         subscriptions: Subscriptions::default(),
         views: Views::start(source).expect("a thread").0,
         pattern_limits: PatternLimits::default(),

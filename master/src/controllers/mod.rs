@@ -8,6 +8,7 @@ mod certificate;
 mod cluster_version;
 mod domain;
 mod identity_provider;
+mod image;
 mod keyring;
 mod namespace;
 mod network;
@@ -30,6 +31,7 @@ use meros_master_term::request::SHORT_BODY_BYTES_MAX;
 use meros_objects::kinds::alert_receiver::{ClusterReceiver, Receiver};
 use meros_objects::kinds::backup::{Backup, ClusterBackup};
 use meros_objects::kinds::host_policy::HostPolicy;
+use meros_objects::kinds::image::BuildPolicy;
 use meros_objects::kinds::quota_policy::QuotaPolicy;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::{Key, Kind, Object, Spec};
@@ -121,6 +123,9 @@ pub(crate) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(domain::Domains),
         Box::new(policy::Policies(QuotaPolicy::KIND, Gate::QuotaEnforcement)),
         Box::new(policy::Policies(HostPolicy::KIND, Gate::HostPolicy)),
+        Box::new(policy::Policies(BuildPolicy::KIND, Gate::Blobs)),
+        Box::new(image::Images),
+        Box::new(image::Blobs),
         Box::new(route::Routes),
         Box::new(certificate::Certificates(Arc::clone(secrets))),
         Box::new(acme::Accounts(Arc::clone(secrets))),

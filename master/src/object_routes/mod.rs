@@ -18,6 +18,7 @@ use meros_master_term::request::{self, Request, is_read};
 use meros_master_term::respond::{self, Rejection};
 use meros_namespaces::Limit;
 use meros_objects::kinds::cluster_version::VersionOfCluster;
+use meros_objects::kinds::image::BuildPolicy;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::pause::Pause;
 use meros_objects::kinds::volume::{MoveOrder, Volume};
@@ -220,8 +221,8 @@ impl ObjectRoutes {
     }
 
     fn permits(&self, caller: &Caller, action: Action, key: &Key) -> bool {
-        // Every framework needs the cluster's version and its pause, whatever else it may view.
-        let for_all = [VersionOfCluster::KIND.name, Pause::KIND.name];
+        // Every framework needs the cluster's version and its pause, and every build the builder.
+        let for_all = [VersionOfCluster::KIND.name, Pause::KIND.name, BuildPolicy::KIND.name];
         if action == Action::ViewObject && for_all.contains(&key.kind.as_str()) {
             return true;
         }

@@ -96,6 +96,11 @@ impl Directory {
         async move { frameworks.changed().await.unwrap_or_default() }
     }
 
+    /// The names of the frameworks with an API, each with its kind.
+    pub fn names(&self) -> Vec<(String, Audience)> {
+        self.frameworks.borrow().iter().map(|(name, it)| (name.clone(), it.audience)).collect()
+    }
+
     pub fn framework(&self, name: &str) -> Option<Route> {
         self.frameworks.borrow().get(name).cloned()
     }

@@ -22,7 +22,8 @@ pub(crate) async fn pull(
     pull_with_credentials(context, key, info, sandbox).await.map(drop)
 }
 
-/// Returns the name under which the daemon has the image of a confined task. The error is for the user.
+/// Returns the name under which the daemon has the image of a confined task, or one of the cluster's own, which
+/// the daemon couldn't reach. The error is for the user.
 pub(crate) async fn get_confined(
     context: &Context,
     (image, platform): (&ImageName, &str),
@@ -33,7 +34,8 @@ pub(crate) async fn get_confined(
     let (image, platform) = (image.clone(), platform.to_owned());
     let key = Key { image, platform, credentials: None, is_confined: true };
     // The master forces the pull, unless the namespace may use any image that the host has.
-    if policy != Pull::Always {
+    let may_have_moved = key.image.is_of_cluster() && key.image.digest().is_none();
+    if policy != Pull::Always && !may_have_moved {
         let own = key.request().map_err(|it| it.to_string())?;
         let last = context.pulls.confined.last_pulled(&own).await;
         let plain = key.platform.is_empty().then(|| key.image.to_string());
@@ -84,7 +86,7 @@ pub(crate) async fn pull_ahead(
     }
     options::apply(&mut draft, &docker.parameters)?;
     let get = async {
-        if is_confined {
+        if is_confined || image.is_of_cluster() {
             let wanted = (&image, &*draft.platform);
             return get_confined(context, wanted, draft.pull, info, sandbox).await.map(drop);
         }

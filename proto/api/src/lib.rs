@@ -13,6 +13,7 @@ pub mod backups;
 pub mod gateways;
 pub mod history;
 pub mod hosts;
+pub mod images;
 pub mod jobs;
 pub mod masters;
 pub mod networks;

@@ -6,8 +6,8 @@ use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
 use crate::{
-    agents, apps, backups, gateways, history, hosts, jobs, masters, networks, offers, plugins,
-    previews, services, sessions, space, upgrades, usage,
+    agents, apps, backups, gateways, history, hosts, images, jobs, masters, networks, offers,
+    plugins, previews, services, sessions, space, upgrades, usage,
 };
 
 fn description(role: &str) -> Value {
@@ -72,6 +72,10 @@ fn check<T: JsonSchema>(role: &str, pointer: &str) {
 
 #[test]
 fn bodies_of_masters_are_as_described() {
+    check::<images::Copies>("master", &answer("get", "/images/copies"));
+    check::<images::Import>("master", &request("post", "/images/import"));
+    check::<images::Pruned>("master", &answer("post", "/images/prune"));
+    check::<images::Digests>("marathon", &answer("get", "/v2/digests"));
     check::<masters::Masters>("master", &answer("get", "/masters"));
     check::<masters::MemberOrder>("master", &request("post", "/masters/remove"));
     check::<masters::TokenOrder>("master", &request("post", "/masters/tokens"));

@@ -168,7 +168,9 @@ async fn a_full_namespace_takes_nothing_from_another_and_can_recover() {
     ];
     let namespaced = meros_objects::kinds::ALL.iter().filter(|it| it.is_namespaced);
     // A namespace may have only five receivers of alerts, which can't fill its share.
-    let namespaced = namespaced.filter(|it| it.plural != "alert-receivers");
+    // Images and blobs come only from uploads, which tests/production/test_images.py takes to their limit.
+    let namespaced =
+        namespaced.filter(|it| !["alert-receivers", "images", "blobs"].contains(&it.plural));
     assert_eq!(namespaced.count(), kinds.len(), "a kind is missing here");
     let put = |kind: &str, nth: usize| format!("PUT /objects/{kind}/o{nth}?namespace=shop");
     for (kind, spec) in &kinds {

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ipnet::Ipv4Net;
 use meros_agent_base::flag_value::size;
-use meros_images::{ImageName, InsecureRegistries, Keychain, Mirror, Proxies, Source};
+use meros_images::{
+    ClusterRegistry, ImageName, InsecureRegistries, Keychain, Mirror, Proxies, Source,
+};
 use meros_proto::{json, v1};
 use meros_runtime::text_file;
 use serde::Deserialize;
@@ -39,6 +41,10 @@ pub struct Flags {
     /// The value of `--docker-config`.
     #[arg(skip)]
     pub credentials: Keychain,
+
+    /// The way to the cluster's own images, which both runtimes share.
+    #[arg(skip)]
+    pub cluster_registry: ClusterRegistry,
 
     /// Registries that may use any certificate, or plain HTTP. Those on loopback always may.
     #[arg(
@@ -192,6 +198,7 @@ impl Flags {
         let (defaults, gc) = (meros_images::Settings::default(), self.image_gc_config.as_ref());
         meros_images::Settings {
             default_source: self.docker_registry.clone(),
+            cluster: self.cluster_registry.clone(),
             mirrors: self.registry_mirrors.clone(),
             insecure_registries: InsecureRegistries::new(&self.insecure_registries),
             certificates: self.registry_certs_dir.clone().unwrap_or(defaults.certificates),

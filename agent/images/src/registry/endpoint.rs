@@ -26,11 +26,17 @@ pub(super) struct Endpoint {
     pub(super) places: Vec<(String, String)>,
     /// For a mirror: the registry that it stands for, which one of several needs to know.
     pub(super) mirrored: Option<String>,
+    /// It stands for the masters.
+    pub(super) is_cluster: bool,
 }
 
 /// The mirrors of an image's registry, and then that itself unless it is a directory.
 pub(super) fn endpoints(settings: &Settings, image: &ImageName) -> io::Result<Vec<Endpoint>> {
     let repository = image.repository();
+    if image.is_of_cluster() {
+        let url = parse_url(image.registry()).map_err(io::Error::other)?;
+        return Ok(vec![Endpoint { is_cluster: true, ..Endpoint::new(&url, &[&repository]) }]);
+    }
     let mirrors =
         settings.mirrors.iter().filter(|it| same_registry(&it.registry, image.registry()));
     let mirror = |it: &Mirror| Endpoint {
@@ -71,7 +77,13 @@ impl Endpoint {
         });
         let mut plain = url.clone();
         let plain = (url.scheme() == "https" && plain.set_scheme("http").is_ok()).then_some(plain);
-        Self { url: url.clone(), plain, places: places.collect(), mirrored: None }
+        Self {
+            url: url.clone(),
+            plain,
+            places: places.collect(),
+            mirrored: None,
+            is_cluster: false,
+        }
     }
 
     pub(super) fn host(&self) -> &str {

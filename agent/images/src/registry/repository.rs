@@ -5,12 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use meros_plugin_api::pulls::Pull;
-use meros_proto::image_name::ImageName;
-use reqwest::header::CONTENT_RANGE;
+use meros_proto::image_name::{CLUSTER_REGISTRY, ImageName};
+use meros_runtime::spawn::spawn_blocking;
+use reqwest::header::{CONTENT_LENGTH, CONTENT_RANGE};
 use reqwest::{Method, Response, StatusCode};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep_until};
 
+use super::ClusterRegistry;
 use super::endpoint::endpoints;
 use super::retry::{Backoff, Failure, Retry};
 use super::session::{Request, Session};
@@ -18,6 +20,7 @@ use crate::digest::Digest;
 use crate::documents::Documents;
 use crate::manifest::{DEPTH_MAX, Descriptor, Manifest, Selection};
 use crate::proofs::Proofs;
+use crate::pull::take_verified;
 use crate::request::PullRequest;
 use crate::settings::Settings;
 
@@ -214,6 +217,23 @@ impl Found<'_> {
         Ok(bytes)
     }
 
+    async fn size_of(&self, digest: &Digest) -> io::Result<u64> {
+        let (path, mut backoff) =
+            (&format!("blobs/{digest}"), Backoff::new(self.session.settings.retry_time));
+        loop {
+            // The answer to a HEAD wouldn't say why it fails.
+            let attempt = async { self.session.check(self.get(path, 0).await?).await };
+            match attempt.await {
+                Ok(response) => {
+                    let length = response.headers().get(CONTENT_LENGTH);
+                    let length = length.and_then(|it| it.to_str().ok()?.parse().ok());
+                    return length.ok_or_else(|| io::Error::other("the registry names no size"));
+                }
+                Err(failure) => self.pause(backoff.next(failure)?).await,
+            }
+        }
+    }
+
     /// Completes the file at `path`, which may have the beginning of the blob. The caller verifies it.
     pub(crate) async fn download(&self, blob: &Descriptor, path: &Path) -> io::Result<()> {
         let file = tokio::fs::File::options().create(true).append(true).open(path).await?;
@@ -277,6 +297,36 @@ impl Found<'_> {
         sleep_until(due).await;
         self.progress.update(|it| it.retry = None);
     }
+}
+
+/// Downloads a blob of a namespace into the new file `path`, and returns that verified, without its name.
+///
+/// # Errors
+/// The reason, for users.
+pub async fn download_from_cluster(
+    cluster: &ClusterRegistry,
+    (namespace, digest): (&str, &Digest),
+    path: &Path,
+) -> io::Result<std::fs::File> {
+    let settings = Arc::new(Settings { cluster: cluster.clone(), ..Settings::default() });
+    let name = ImageName::parse(&format!("{CLUSTER_REGISTRY}/{namespace}/files"));
+    let name = name.map_err(io::Error::other)?;
+    let endpoint = endpoints(&settings, &name)?.remove(0);
+    let progress = settings.pulls.begin(name.to_string());
+    let request =
+        PullRequest { name, platform: None, credentials: None, force: true, is_confined: false };
+    let session = Session::new(endpoint, settings, &request);
+    let found = Found {
+        session: &session,
+        place: &session.endpoint.places[0],
+        progress: &progress,
+        position: 0,
+        head: Head { reference: digest.to_string(), is_permitted: true },
+    };
+    let blob = Descriptor::new(digest.clone(), found.size_of(digest).await?);
+    found.download(&blob, path).await?;
+    let path = path.to_owned();
+    spawn_blocking(move || take_verified(&path, &blob)).await?
 }
 
 /// A download, and how much it has.

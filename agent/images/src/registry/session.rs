@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
@@ -21,6 +22,8 @@ use crate::request::PullRequest;
 use crate::settings::Settings;
 
 const REDIRECTS_MAX: usize = 10;
+/// After this time the download goes on at another master.
+const MASTER_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Session {
     pub(super) endpoint: Endpoint,
@@ -67,6 +70,9 @@ impl Session {
     /// Returns the last answer, whatever its status. Authenticates when a host asks, which it does again
     /// when a token has expired.
     pub(super) async fn send(&self, request: &Request<'_>) -> Result<Response, Failure> {
+        if self.endpoint.is_cluster {
+            return self.settings.cluster.send(request).await;
+        }
         let (client, base) = self.connection.get_or_try_init(|| self.connect()).await?;
         let (mut url, (prefix, name)) = (base.clone(), request.place);
         url.set_path(&format!("{prefix}/v2/{name}/{}", request.path));
@@ -221,6 +227,10 @@ impl Session {
         let (status, retry) = (response.status(), Retry::of(&response));
         let reason = match status.as_u16() {
             200..300 => return Ok(response),
+            401 | 403 if self.endpoint.is_cluster => {
+                "the masters don't take this agent's certificate, or it has none"
+            }
+            404 if self.endpoint.is_cluster => "the cluster doesn't have it",
             401 | 403 => "the image doesn't exist or needs other credentials",
             404 => "the registry has no such image",
             407 => "the proxy needs other credentials",
@@ -228,6 +238,7 @@ impl Session {
             _ => "the registry failed",
         };
         let proxy = self.settings.proxies.for_url(response.url());
+        let proxy = proxy.filter(|_| !self.endpoint.is_cluster);
         let proxy = proxy.map(|it| format!(", through the proxy {}", it.1)).unwrap_or_default();
         let details: serde_json::Value =
             serde_json::from_slice(&self.body(response).await.unwrap_or_default())
@@ -256,6 +267,13 @@ impl Session {
         &self,
         response: &mut Response,
     ) -> Result<Option<bytes::Bytes>, Failure> {
+        if self.endpoint.is_cluster {
+            let piece = tokio::time::timeout(MASTER_SILENCE_MAX, response.chunk()).await;
+            return piece.ok().and_then(Result::ok).ok_or_else(|| {
+                self.settings.cluster.try_another();
+                Failure::new(Retry::SOON, "a master has broken off a download")
+            });
+        }
         let piece = response.chunk().await;
         piece.map_err(|error| transport::failure(error, response.url(), &self.settings.proxies))
     }

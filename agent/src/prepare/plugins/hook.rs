@@ -176,6 +176,7 @@ impl Hook for TaskPlugins {
                     self.0.prepare(name, &job.spec.container, task, stop).await?;
                 additions.variables.extend(variables.into_iter().map(|it| (it.0, Text(it.1))));
                 additions.files.extend(mounts.into_iter().map(|it| AddedFile {
+                    read_only: true,
                     source: it.host_path.into(),
                     container_path: it.container_path,
                 }));

@@ -118,9 +118,11 @@ impl Secrets {
                     let file = self.folder.write_file(container, number, &value.bytes, access);
                     let file =
                         file.map_err(|error| format!("write the file for {path:?}: {error}"))?;
-                    additions
-                        .files
-                        .push(AddedFile { source: file.clone(), container_path: path.clone() });
+                    additions.files.push(AddedFile {
+                        source: file.clone(),
+                        container_path: path.clone(),
+                        read_only: true,
+                    });
                     if let Some((secret, signal)) = value.id.zip(value.file.signal) {
                         state.followed.push(Followed { secret, file, signal });
                         versions.push(value.version);

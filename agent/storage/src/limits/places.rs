@@ -130,6 +130,11 @@ impl Places {
             {
                 listing.places.insert(layer, place(Kind::DaemonLayer, "its file system"));
             }
+            let sent =
+                self.work_dir.join(meros_agent_base::work_dir::SENT_FILES).join(own.as_str());
+            if sent.exists() {
+                listing.places.insert(sent, place(Kind::Layer, "its copy of the sent files"));
+            }
             let Some(folder) = self.image_volumes.folder(own).filter(|it| it.exists()) else {
                 continue;
             };

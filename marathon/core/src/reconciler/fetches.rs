@@ -235,13 +235,13 @@ fn request(
     task: &RunSpec,
     confinement: Option<&Rules>,
 ) -> Option<Fetch> {
-    let engine = task.container.as_ref().map(|it| &it.engine).filter(|it| **it != Engine::Mesos);
+    let engine = task.launched_engine().filter(|it| *it != Engine::Mesos);
     if engine.is_none() && task.fetch.is_empty() {
         return None;
     }
     let uris = task.fetch.iter().cloned().map(Into::into).collect();
     let mut command = v1::CommandInfo { uris, ..v1::CommandInfo::default() };
-    let mut container = engine.map(|it| v1::ContainerInfo::from(Container::only(it.clone())));
+    let mut container = engine.map(|it| v1::ContainerInfo::from(Container::only(it)));
     let credentials = task.secrets.resolved(&target.secrets).into_iter().find(|secret| secret.pull);
     if let Some((secret, container)) = credentials.zip(container.as_mut()) {
         secret.add_as_credentials(container);

@@ -50,7 +50,7 @@ fn of_spec<'a>(
     let plain = apps::Container::plain();
     let container = spec.container.as_ref().unwrap_or(&plain);
     Some(Container {
-        engine: container.engine.clone(),
+        engine: spec.launched_engine().unwrap_or(meros_task::Engine::Mesos),
         // Those of a pod are mounted by its containers.
         volumes: spec.volumes().iter().filter(|_| spec.pod.is_none()).filter_map(volume).collect(),
         networking: Some(spec.networking.clone()),

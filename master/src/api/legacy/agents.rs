@@ -7,6 +7,7 @@ use meros_master_core::encoded;
 use meros_master_core::{AgentView, RecoveredAgent, Snapshot};
 use meros_master_term::convert;
 use meros_master_term::viewer::Viewer;
+use meros_proto::abilities::Ability;
 use meros_proto::resources::Resources;
 use meros_proto::v1;
 use prost::Message;
@@ -189,6 +190,7 @@ pub(super) struct Slaves<'a> {
     viewer: &'a Viewer<'a>,
     only: Option<&'a str>,
     has_usable: bool,
+    needs_docker: bool,
 }
 
 impl<'a> Slaves<'a> {
@@ -198,7 +200,11 @@ impl<'a> Slaves<'a> {
         only: Option<&'a str>,
         has_usable: bool,
     ) -> Self {
-        Self { snapshot, viewer, only, has_usable }
+        Self { snapshot, viewer, only, has_usable, needs_docker: false }
+    }
+
+    pub(super) fn with_docker_if(self, needs_docker: bool) -> Self {
+        Self { needs_docker, ..self }
     }
 }
 
@@ -223,6 +229,9 @@ impl Serialize for Slaves<'_> {
             it.active && it.connected && it.activity.is_active() && !it.spec.docker_down
         };
         let agents = agents.filter(|agent| self.has_usable || !is_usable(agent));
+        let has_docker =
+            |it: &AgentView| it.spec.runtimes.iter().any(|name| name == Ability::Docker.name());
+        let agents = agents.filter(|agent| !self.needs_docker || has_docker(agent));
         let recovered = self.snapshot.recovered_agents.iter();
         let recovered = recovered.filter(|agent| wanted(agent.id.as_str()));
         let unreachable = self.snapshot.unreachable_agents.iter();

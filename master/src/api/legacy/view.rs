@@ -24,6 +24,8 @@ pub(crate) enum View {
         only: Option<String>,
         /// Whether to list those that are active, and have no trouble.
         has_usable: bool,
+        /// Whether to list only those with a Docker daemon.
+        needs_docker: bool,
     },
     /// `/frameworks`, all or one.
     Frameworks {
@@ -44,7 +46,11 @@ pub(crate) enum View {
 impl View {
     pub(crate) fn slaves(query: &Query) -> Self {
         let only = query.filled("slave_id").map(str::to_owned);
-        Self::Slaves { only, has_usable: query.get("usable") != Some("false") }
+        Self::Slaves {
+            only,
+            has_usable: query.get("usable") != Some("false"),
+            needs_docker: query.flag("docker", false),
+        }
     }
 
     pub(crate) fn frameworks(query: &Query) -> Self {
@@ -79,9 +85,10 @@ pub(crate) fn render(source: &ViewSource, snapshot: &Snapshot, wanted: &ViewRequ
             text
         }
         View::StateSummary => json(&summary::Summary::new(identity, snapshot, viewer)),
-        View::Slaves { only, has_usable } => {
-            json(&agents::Slaves::new(snapshot, viewer, only.as_deref(), *has_usable))
-        }
+        View::Slaves { only, has_usable, needs_docker } => json(
+            &agents::Slaves::new(snapshot, viewer, only.as_deref(), *has_usable)
+                .with_docker_if(*needs_docker),
+        ),
         View::Frameworks { only, has_tasks } => {
             json(&frameworks::Frameworks::new(snapshot, viewer, only.as_deref(), *has_tasks))
         }

@@ -1,6 +1,7 @@
 //! A namespace's limits on the objects of each kind. Their bytes together are bounded by its [space](super::space).
 
 use meros_namespaces::{Limit, Rules};
+use meros_objects::kinds::blob::Blob;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_rule::NetworkRule;
 use meros_objects::kinds::secret::{Config, Secret};
@@ -22,6 +23,11 @@ pub(super) fn check(table: &Table, new: &Object) -> Result<(), String> {
     ];
     if let Some((_, limit)) = counted.into_iter().find(|it| it.0 == kind) {
         return judge(limit, total(kind).count);
+    }
+    if kind == Blob::KIND.name {
+        let before = table.blob_bytes(&rules.name);
+        let added = if old.is_some() { 0 } else { new.blob_bytes() };
+        return rules.judge_count(Limit::ImageBytes, before, before + added);
     }
     if kind != Secret::KIND.name && kind != Config::KIND.name {
         return if old.is_some() { Ok(()) } else { check_other(table, &rules, kind) };

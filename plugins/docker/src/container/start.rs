@@ -57,7 +57,7 @@ impl Container {
         let (launch, is_member) = self.join(launch).await?;
         let launch = &*launch;
         let mut request = self.translate(launch).await?;
-        if launch.is_confined {
+        if launch.is_confined || request.image.is_of_cluster() {
             let (wanted, info) = ((&request.image, &*request.platform), &launch.info);
             let name =
                 images::get_confined(&self.context, wanted, request.pull, info, &launch.sandbox);

@@ -48,6 +48,7 @@ impl Rules {
         if self.spec.has(Privilege::Host) {
             return Ok(());
         }
+        self.judge_blobs(task)?;
         let place = match executor {
             None => Place::Alone,
             Some(it) if it.r#type() == v1::executor_info::Type::Default => {

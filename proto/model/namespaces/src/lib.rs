@@ -13,6 +13,7 @@
 
 mod spec;
 
+mod blobs;
 mod confinement;
 mod container;
 mod judge;

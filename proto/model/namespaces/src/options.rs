@@ -1,9 +1,12 @@
 //! The privilege that each option of `docker run` needs. An option that isn't listed needs `host`.
 
 use meros_proto::docker_mounts::{Mount, MountKind, Volume};
+use meros_proto::docker_options::BUILD_PROFILE;
 use meros_proto::docker_values::{boolean, is_ipc_sysctl};
 
-use crate::Privilege::{self, Capabilities, Devices, Host, HostNamespaces, HostNetwork, HostPaths};
+use crate::Privilege::{
+    self, Build, Capabilities, Devices, Host, HostNamespaces, HostNetwork, HostPaths,
+};
 
 /// They affect only the container itself.
 const HARMLESS: &str = "entrypoint user workdir stop-signal interactive tty read-only tmpfs shm-size cap-drop \
@@ -30,6 +33,7 @@ pub(crate) fn privilege_for(name: &str, value: &str) -> Option<Privilege> {
         "sysctl" => unless(key.starts_with("net.") || is_ipc_sysctl(key), Host),
         "ulimit" => unless(!matches!(&*key.to_ascii_lowercase(), "nice" | "rtprio"), Capabilities),
         "cap-add" => Some(Capabilities),
+        "security-opt" if value.strip_prefix("seccomp=") == Some(BUILD_PROFILE) => Some(Build),
         "security-opt" => unless(value.starts_with("no-new-privileges"), Capabilities),
         "device" | "device-cgroup-rule" | "gpus" => Some(Devices),
         "volume" => unless(Volume::parse(value).is_ok_and(|it| it.source.is_none()), HostPaths),

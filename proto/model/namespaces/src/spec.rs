@@ -110,6 +110,8 @@ named! {
         Capabilities = "capabilities",
         /// Images that an agent has, without asking their registry.
         CachedImages = "cached-images",
+        /// The seccomp profile for builds, which allows user namespaces and mounts in them.
+        Build = "build",
     }
 }
 
@@ -144,6 +146,8 @@ named! {
         Stores = "stores",
         /// The bytes of their keys and values.
         StoreBytes = "store-bytes",
+        /// The bytes of its images and sent files.
+        ImageBytes = "image-bytes",
     }
 }
 
@@ -222,6 +226,7 @@ impl Namespace {
             Limit::Tokens => 100,
             Limit::Stores => 4,
             Limit::StoreBytes => 16 << 20,
+            Limit::ImageBytes => 20 << 30,
         })
     }
 

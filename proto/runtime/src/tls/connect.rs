@@ -183,8 +183,9 @@ pub(crate) async fn connect_to_role(
 ) -> io::Result<TlsStream<TcpStream>> {
     let role = Party::ALL.into_iter().find(|party| party.subject() == name);
     let server = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-    let stream =
-        TlsConnector::from(Arc::clone(&identity.role_client)).connect(server, stream).await?;
+    let config =
+        if role == Some(Party::Master) { &identity.master_client } else { &identity.role_client };
+    let stream = TlsConnector::from(Arc::clone(config)).connect(server, stream).await?;
     let agent = role.is_none().then_some(name);
     check_server(stream.get_ref().1, role.unwrap_or(Party::Agent), agent).map(|()| stream)
 }

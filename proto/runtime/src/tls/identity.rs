@@ -103,6 +103,8 @@ pub struct Identity {
     pub(super) client: Arc<ClientConfig>,
     /// For HTTP/1 to other roles.
     pub(super) role_client: Arc<ClientConfig>,
+    /// The same for calls to masters, at which every member shows its certificate.
+    pub(super) master_client: Arc<ClientConfig>,
     /// For clients with TLS 1.3, and for others. The others get no session tickets, because in TLS
     /// 1.2 these would contain the key to the whole session.
     pub(super) servers: [Arc<ServerConfig>; 2],
@@ -166,6 +168,7 @@ impl Identity {
                 .with_root_certificates(Arc::clone(&roots))
                 .with_no_client_auth(),
         };
+        let master_client = Arc::new(client.clone());
         client.alpn_protocols = vec![b"h2".to_vec()];
         // Browsers and tools have no certificate. They are authenticated in HTTP.
         let members = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), crypto())
@@ -196,6 +199,7 @@ impl Identity {
             until,
             client,
             role_client,
+            master_client,
             servers,
             tickets,
         })

@@ -26,7 +26,7 @@ impl Request {
         }
         for file in &spec.files {
             let source = VolumeSource::Prepared(file.source.clone());
-            request.volumes.push(volumes::at(source, &file.container_path, true)?);
+            request.volumes.push(volumes::at(source, &file.container_path, file.read_only)?);
         }
         for mount in &spec.mounts {
             let source = match mount.is_host_path {

@@ -6,6 +6,7 @@ use meros_images::PullRequest;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::docker_devices::Device;
 use meros_proto::docker_mounts::{self, Mount, MountKind};
+use meros_proto::docker_options::BUILD_PROFILE;
 use meros_proto::docker_values::{
     boolean, bytes, capability, extra_host, integer, key_and_value, ulimit,
 };
@@ -108,6 +109,10 @@ pub(super) fn apply(request: &mut Request, key: &str, value: &str) -> Result<(),
         ("cap-drop", _) => request.dropped_capabilities |= capability(value)?,
         ("security-opt", _) if value.starts_with("no-new-privileges") => {
             request.no_new_privileges = !value.ends_with("false");
+        }
+        ("security-opt", _) if value.starts_with("seccomp") && value.ends_with(BUILD_PROFILE) => {
+            request.linux.seccomp.get_or_insert_default().profile_name =
+                Some(BUILD_PROFILE.to_owned());
         }
         ("security-opt", _) if value.starts_with("seccomp") => {
             request.linux.seccomp.get_or_insert_default().unconfined = Some(true);

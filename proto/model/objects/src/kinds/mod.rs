@@ -6,11 +6,13 @@ pub mod alert_receiver;
 pub mod backup;
 pub mod backup_destination;
 pub mod backup_health;
+pub mod blob;
 pub mod certificate;
 pub mod cluster_version;
 pub mod domain;
 pub mod host_policy;
 pub mod identity_provider;
+pub mod image;
 pub mod keyring;
 pub mod namespace;
 pub mod network;
@@ -46,6 +48,9 @@ pub const ALL: &[Kind] = &[
     domain::Domain::KIND,
     host_policy::HostPolicy::KIND,
     identity_provider::IdentityProvider::KIND,
+    image::BuildPolicy::KIND,
+    image::Image::KIND,
+    blob::Blob::KIND,
     keyring::Keyring::KIND,
     namespace::Namespace::KIND,
     network::Network::KIND,

@@ -11,6 +11,7 @@ use meros_objects::kinds::certificate::Certificate;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::host_policy::HostPolicy;
 use meros_objects::kinds::identity_provider::IdentityProvider;
+use meros_objects::kinds::image::{BuildPolicy, Image};
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_pool::NetworkPool;
@@ -26,11 +27,12 @@ use meros_proto::spelling::suggestion;
 use serde_json::{Value, json};
 
 /// Each comes after those that it refers to.
-pub(crate) const IN_ORDER: [Kind; 21] = [
+pub(crate) const IN_ORDER: [Kind; 22] = [
     Namespace::KIND,
     NetworkPool::KIND,
     HostPolicy::KIND,
     QuotaPolicy::KIND,
+    BuildPolicy::KIND,
     IdentityProvider::KIND,
     UserGroup::KIND,
     Domain::KIND,
@@ -72,6 +74,9 @@ pub(crate) fn find(typed: &str) -> Result<Kind, String> {
         match kinds::ALL.iter().copied().find(is_meant) {
             Some(kind) if kind.name == Token::KIND.name => {
                 "a token is shown only once, so it takes `meros token create`".to_owned()
+            }
+            Some(kind) if kind.name == Image::KIND.name => {
+                "an image takes `meros image push` or `meros build`".to_owned()
             }
             Some(kind) => format!("the masters keep {} by themselves", kind.plural),
             None if ["app", "pod", "group", "job"].contains(&&*letters(typed)) => {
@@ -133,7 +138,7 @@ mod tests {
         let others = kinds::ALL.iter().map(|it| it.name).filter(|it| find(it).is_err());
         assert_eq!(
             Vec::from_iter(others).join(" "),
-            "acme-certificate cluster-version keyring network-host pause token secret-claim volume-deletion"
+            "acme-certificate cluster-version image blob keyring network-host pause token secret-claim volume-deletion"
         );
         assert_eq!(find("NetworkRule").map(|it| it.name), Ok("network-rule"));
     }

@@ -37,12 +37,27 @@ const WITH_CAPABILITY: [(Capability, &str); 14] = [
     (Capability::SysTtyConfig, "vhangup"),
 ];
 
+/// A builder makes a user namespace, and mounts the layers of an image in it.
+const FOR_BUILDS: &str = "fsconfig fsmount fsopen mount mount_setattr move_mount open_tree pivot_root sethostname umount2";
+/// User, mount and UTS namespaces. A network namespace would open the kernel's packet filter to a task.
+const NAMESPACES_OF_BUILDS: u64 =
+    (libc::CLONE_NEWUSER | libc::CLONE_NEWNS | libc::CLONE_NEWUTS) as u64;
+
 const ALL_NEW_NAMESPACES: u64 = 0x7e02_0000;
 /// Linux and Linux 32, each also with UNAME26; and the query.
 const PERSONALITIES: [u64; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 
 /// Allows what Docker's default profile allows.
 pub(super) fn default(capabilities: u64) -> Result<Vec<Instruction>, String> {
+    compile(capabilities, false)
+}
+
+/// Allows what a builder of images needs beside that.
+pub(super) fn for_builds(capabilities: u64) -> Result<Vec<Instruction>, String> {
+    compile(capabilities, true)
+}
+
+fn compile(capabilities: u64, is_for_builds: bool) -> Result<Vec<Instruction>, String> {
     let refuse = fail_with(libc::EPERM);
     let first = |op, value, value_two| vec![Condition { index: 0, op, value, value_two }];
     filter::compile(refuse, |name, number| {
@@ -52,6 +67,11 @@ pub(super) fn default(capabilities: u64) -> Result<Vec<Instruction>, String> {
             .fold(0, |set, (it, _)| set | it.bit());
         match name {
             _ if needed & capabilities != 0 => vec![(Vec::new(), ALLOW)],
+            "clone" | "unshare" if is_for_builds => {
+                let others = ALL_NEW_NAMESPACES & !NAMESPACES_OF_BUILDS;
+                vec![(first(Comparison::Masked, others, 0), ALLOW)]
+            }
+            _ if is_for_builds && lists(FOR_BUILDS, name) => vec![(Vec::new(), ALLOW)],
             "clone" => vec![(first(Comparison::Masked, ALL_NEW_NAMESPACES, 0), ALLOW)],
             // A filter can't read its flags.
             "clone3" => vec![(Vec::new(), fail_with(libc::ENOSYS))],
@@ -85,6 +105,21 @@ fn lists(names: &str, name: &str) -> bool {
 mod tests {
     use super::*;
     use crate::containerizer::isolators::seccomp::filter::tests::run;
+
+    #[test]
+    fn a_build_may_mount_in_a_user_namespace_but_has_no_network_namespace() {
+        let (refused, filter) = (fail_with(libc::EPERM), for_builds(0).expect("valid"));
+        for (call, argument, expected) in [
+            (libc::SYS_mount, 0, ALLOW),
+            (libc::SYS_unshare, libc::CLONE_NEWUSER | libc::CLONE_NEWNS, ALLOW),
+            (libc::SYS_unshare, libc::CLONE_NEWUSER | libc::CLONE_NEWNET, refused),
+            (libc::SYS_clone, libc::CLONE_NEWNET, refused),
+            (libc::SYS_bpf, 0, refused),
+            (libc::SYS_keyctl, 0, refused),
+        ] {
+            assert_eq!(run(&filter, call, argument as u64), expected, "call {call}");
+        }
+    }
 
     #[test]
     fn the_default_profile_follows_capabilities_and_arguments() {

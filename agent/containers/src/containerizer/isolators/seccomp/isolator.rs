@@ -4,6 +4,7 @@ use std::sync::Mutex;
 
 use meros_agent_base::sandbox::paths::within;
 use meros_launcher::setup::{Instruction, SetupStep};
+use meros_proto::docker_options::BUILD_PROFILE;
 use meros_runtime::sync::lock;
 use meros_runtime::text_file;
 
@@ -48,6 +49,9 @@ impl Seccomp {
         if let Some(file) = file.filter(|file| file.is_file()) {
             let text = text_file::read(file).map_err(|error| failed(error.to_string()))?;
             return profile::compile(&text, capabilities).map_err(failed);
+        }
+        if name == BUILD_PROFILE {
+            return built_in::for_builds(capabilities);
         }
         if name.trim_end_matches(".json") != DEFAULT {
             return Err(failed("there is no such file in --seccomp-config-dir".to_owned()));

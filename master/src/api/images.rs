@@ -1,0 +1,86 @@
+//! `/images`: what only the leader can do for the cluster's registry.
+
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use meros_api::images::Import;
+use meros_master_blobs::{BlobError, Digest, collection};
+use meros_master_term::request::{Request, is_read};
+use meros_master_term::respond::{self, Rejection};
+use meros_objects::DEFAULT_NAMESPACE;
+use meros_plugin_api::authz::Action;
+use meros_proto::spans;
+use meros_runtime::client::role;
+use serde::Serialize;
+use warp::reply::Response;
+
+use crate::api::Api;
+use crate::front;
+use crate::paths::Route;
+
+/// Newer blobs may belong to a push or a deployment that is under way.
+const PRUNED_AGE: Duration = Duration::from_secs(600);
+
+pub(crate) async fn answer(api: &Api, route: Route, request: Request) -> Response {
+    let answered = match route {
+        Route::ImagesCopies if is_read(&request.method) => copies(api, &request).await,
+        Route::ImagesCopies => return Rejection::method("GET", &request.method).into_response(),
+        _ if request.method != Method::POST => {
+            return Rejection::method("POST", &request.method).into_response();
+        }
+        Route::ImagesPrune => prune(api, &request).await,
+        _ => import(api, request).await,
+    };
+    answered.unwrap_or_else(BlobError::into_response)
+}
+
+async fn copies(api: &Api, request: &Request) -> Result<Response, BlobError> {
+    let only = request.query.filled("namespace");
+    let is_shown = |namespace: &str| {
+        only.is_none_or(|it| it == namespace)
+            && api.blobs.check(&request.caller, Action::ViewObject, namespace).is_ok()
+    };
+    api.objects.catch_up().await?;
+    Ok(json(&api.blobs.copies(is_shown).await))
+}
+
+async fn prune(api: &Api, request: &Request) -> Result<Response, BlobError> {
+    let namespace = changed_namespace(api, request)?;
+    let age = request.query.filled("older_than").map(spans::parse_typed).transpose();
+    let age = age.map_err(|why| BlobError::Invalid(format!("older_than: {why}")))?;
+    Ok(json(&collection::prune(api, &namespace, age.unwrap_or(PRUNED_AGE)).await?))
+}
+
+/// The agent is asked with the caller's rights, so neither it nor the task needs any to the registry.
+async fn import(api: &Api, mut request: Request) -> Result<Response, BlobError> {
+    let namespace = changed_namespace(api, &request)?;
+    let body = request.take_short_body().await.unwrap_or_default();
+    let Import { digest, agent, path } = serde_json::from_slice(&body)
+        .map_err(|error| BlobError::Invalid(format!("the body is invalid: {error}")))?;
+    let digest = Digest::parse(&digest)?;
+    let query = form_urlencoded::Serializer::new(String::new()).append_pair("path", &path).finish();
+    let download = http::Request::get(format!("/files/download?{query}")).body(role::whole(""));
+    let download = download.map_err(|error| BlobError::Invalid(error.to_string()))?;
+    let answer =
+        front::ask_agent(api, &request, &agent, download).await.map_err(BlobError::Unavailable)?;
+    if !answer.status().is_success() {
+        return Err(BlobError::Denied(format!(
+            "the agent has answered {} for the file",
+            answer.status()
+        )));
+    }
+    api.blobs.import(&namespace, &digest, role::pieces(answer.into_body())).await?;
+    Ok(respond::empty(StatusCode::NO_CONTENT))
+}
+
+fn changed_namespace(api: &Api, request: &Request) -> Result<String, BlobError> {
+    let namespace = request.query.filled("namespace").unwrap_or(DEFAULT_NAMESPACE);
+    api.blobs.check(&request.caller, Action::UpdateObject, namespace).map(|()| namespace.to_owned())
+}
+
+fn json(body: &impl Serialize) -> Response {
+    respond::body(
+        "application/json",
+        serde_json::to_vec(body).expect("texts and numbers are JSON").into(),
+    )
+}

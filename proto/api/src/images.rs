@@ -1,0 +1,39 @@
+//! What the leading master does for the cluster's registry, and what Marathon tells it.
+
+use serde::{Deserialize, Serialize};
+
+/// The answer to `GET /images/copies`.
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Copies {
+    pub lost: Vec<String>,
+    pub endangered: Vec<String>,
+    pub silent_servers: Vec<String>,
+}
+
+/// The body of `POST /images/import`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Import {
+    pub digest: String,
+    pub agent: String,
+    pub path: String,
+}
+
+/// The answer to `POST /images/prune`.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Pruned {
+    pub blobs: u64,
+    pub bytes: u64,
+}
+
+/// The answer to Marathon's `GET /v2/digests`.
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Digests {
+    pub digests: Vec<String>,
+}
