@@ -154,7 +154,10 @@ async fn only_a_valid_project_changes_anything_and_only_its_own_apps() {
 
     let before = dev.marathon.get("/v2/groups").await;
     for (services, says) in [
-        ("d: *idle, e: {build: .}", "compose.yaml:3: services.e.build: images aren't built"),
+        (
+            "d: *idle, e: {build: {ssh: [a]}}",
+            "compose.yaml:3: services.e.build.ssh: isn't supported",
+        ),
         ("d: {image: x, scale: 2000000000}", "compose.yaml:3: services.d.scale"),
         ("other: *idle", "/shop/other exists, and is not from a Compose file"),
     ] {

@@ -494,9 +494,27 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "meros-cli-images",
+        &[
+            "meros-api",
+            "meros-archive",
+            "meros-cli-shared",
+            "meros-cli-tasks",
+            "meros-draft",
+            "meros-images",
+            "meros-objects",
+            "meros-proto",
+            "meros-runtime",
+            "meros-sdk",
+            "meros-volumes",
+            "meros-web",
+        ],
+    ),
+    (
         "meros-cli",
         &[
             "meros-api",
+            "meros-cli-images",
             "meros-cli-apps",
             "meros-cli-objects",
             "meros-cli-shared",

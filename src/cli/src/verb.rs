@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 use meros_cli_apps::{app, marathon};
+use meros_cli_images::{build, image};
 use meros_cli_objects::gateway::{self, acme, certificate, domain, route};
 use meros_cli_objects::{
     alert, auth, backup, namespace, network, quota, secret, services, token, volume,
@@ -16,13 +17,25 @@ use meros_cli_tasks::{container, cp, exec, job, logs, port_forward, priorities, 
 
 use crate::commands::join_token;
 use crate::commands::{
-    agent, apply, compose, debug, events, export, frameworks, host, maintenance, masters, plugin,
-    roles, status, upgrade, version, weights, why,
+    agent, apply, compose, debug, deploy, events, export, frameworks, host, maintenance, masters,
+    plugin, roles, status, upgrade, version, weights, why,
 };
 use crate::grammar::namespace::{FOR_WORKLOADS, is_taken_by};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
+    /// Build and run a folder with a Compose file or a Dockerfile, and print its addresses
+    #[command(after_long_help = "\
+Examples:
+  meros deploy
+  meros deploy --domain shop.example.com
+  meros deploy api -- --replicas 3 --env LOG=debug")]
+    Deploy(Box<deploy::Flags>),
+    /// Build an image from a Dockerfile, in the cluster
+    Build(Box<build::Flags>),
+    /// List, push or remove the images in the cluster's own registry
+    #[command(subcommand)]
+    Image(image::Order),
     /// Run, update, scale, explain, roll back or remove apps; also pods and groups
     App(app::Flags),
     /// Manage pods: containers that run together on one agent
@@ -190,6 +203,9 @@ async fn choose_namespace(line: &ArgMatches) -> Result<(), Failure> {
 
 async fn dispatch(verb: Verb) -> Result<(), Failure> {
     match verb {
+        Verb::Deploy(flags) => Box::pin(deploy::run(*flags)).await,
+        Verb::Build(flags) => Box::pin(build::run(*flags)).await,
+        Verb::Image(order) => image::run(order).await,
         Verb::Apply(flags) => apply::run(flags).await,
         Verb::Diff(flags) => apply::diff(flags).await,
         Verb::Export(flags) => export::run(flags).await,

@@ -4,14 +4,15 @@
 //! service keeps its defaults, which are in a label: adding such a key to one service restarts no other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use meros_draft::json::{items, text};
 use meros_draft::named_volumes;
 use meros_draft::networks::{DEFAULT, names};
-use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE, DNS_SEARCH};
+use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_DOMAINS, COMPOSE_SERVICE, DNS_SEARCH};
 use serde_json::Value;
 
+use crate::folders::Choice;
 use crate::networks::Fabric;
 use crate::node::Node;
 use crate::project::Project;
@@ -33,8 +34,9 @@ pub(crate) enum Defaults {
     Marathon,
 }
 
-/// What a cluster has, as far as it changes the mapping. The default is a new cluster.
+/// What a cluster has and the command asks for, as far as that changes the mapping. The default is a new cluster.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Deployed {
     /// The project's apps, by service.
     apps: BTreeMap<String, Defaults>,
@@ -54,6 +56,22 @@ pub struct Deployed {
     pub(crate) docker_volumes: BTreeSet<String>,
     /// Marathon's framework name, which is part of its apps' DNS names.
     pub marathon: String,
+    /// The project's, if the masters were asked.
+    pub namespace: Option<String>,
+    /// Whether an agent has a Docker daemon, or may have.
+    pub has_docker: bool,
+    /// Whether services with both `build` and `image` are built.
+    pub builds_all: bool,
+    /// The images of the project's services, without digests. One that is built stays so.
+    pub(crate) images: BTreeSet<String>,
+    /// Whether the project's files and folders leave the user's machine. Once they have, they always do.
+    pub sends_folders: bool,
+    /// What has become of each.
+    pub(crate) folders: BTreeMap<String, Choice>,
+    /// Those of the agents that the services may write to.
+    pub(crate) host_paths: BTreeSet<PathBuf>,
+    /// By service, those that its file doesn't name.
+    pub domains: BTreeMap<String, Vec<String>>,
 }
 
 /// The defaults of a project as a whole.
@@ -76,6 +94,14 @@ impl Default for Deployed {
             volumes: BTreeSet::new(),
             docker_volumes: BTreeSet::new(),
             marathon: "marathon".to_owned(),
+            namespace: None,
+            has_docker: true,
+            builds_all: false,
+            images: BTreeSet::new(),
+            sends_folders: false,
+            folders: BTreeMap::new(),
+            host_paths: BTreeSet::new(),
+            domains: BTreeMap::new(),
         }
     }
 }
@@ -111,7 +137,22 @@ impl Deployed {
             let defaults = Defaults::named(text(&app["labels"][COMPOSE_DEFAULTS]));
             Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), defaults))
         };
+        let images = lists("/container/docker/image", "/task/docker/image")
+            .filter_map(|it| text(it).split('@').next());
+        let mounts = lists("/container/volumes", "/task/docker/volumes").flat_map(items);
+        let host_paths =
+            mounts.filter(|it| it["mode"] != "RO").filter_map(|it| it["hostPath"].as_str());
+        let folders = BTreeMap::from_iter(members.clone().flat_map(Choice::stored_in));
+        let domains = |app: &Value| {
+            let all = app["labels"][COMPOSE_DOMAINS].as_str()?.split(',').map(str::to_owned);
+            Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), all.collect()))
+        };
         Self {
+            images: images.map(str::to_owned).collect(),
+            host_paths: host_paths.map(PathBuf::from).collect(),
+            sends_folders: !folders.is_empty(),
+            folders,
+            domains: apps.clone().filter_map(domains).collect(),
             apps: apps.filter_map(entry).collect(),
             embedding: embedding.collect(),
             volumes: volumes.map(str::to_owned).collect(),
@@ -124,6 +165,10 @@ impl Deployed {
     /// A service keeps its way, so that an unchanged file restarts nothing.
     pub(crate) fn embeds_configs(&self, service: &str) -> bool {
         !self.stores_configs || self.embedding.contains(service)
+    }
+
+    pub(crate) fn namespace_of<'a>(&'a self, project: &'a Project) -> &'a str {
+        self.namespace.as_deref().or(project.namespace()).unwrap_or("default")
     }
 
     pub(crate) fn has_app(&self, service: &str) -> bool {

@@ -3,10 +3,12 @@
 use meros_draft::domains::{RuleSettings, domain};
 use meros_draft::networks;
 use meros_draft::units::{duration, mebibytes};
+use meros_proto::labels::COMPOSE_DOMAINS;
 
 use crate::kind::Kind;
 use crate::networks::Attachment;
 use crate::node::{Node, count, switch};
+use crate::project::Project;
 use crate::report::Checked;
 use crate::service::Service;
 
@@ -15,8 +17,10 @@ const KEYS: &str =
     "name https_redirect hsts sticky http2 strip_path allow max_body rate_limit timeout";
 
 /// Whether gateways are to reach a service, which then needs host ports for what it exposes.
-pub(crate) fn is_routed(service: &Node) -> bool {
-    service.get(KEY).is_some() || virtual_host(service, "deploy.labels").is_some()
+pub(crate) fn is_routed(service: &Service<'_>) -> bool {
+    service.node.get(KEY).is_some()
+        || virtual_host(service.node, "deploy.labels").is_some()
+        || service.deployed.domains.contains_key(service.name)
 }
 
 pub(crate) fn map(service: &mut Service<'_>) -> Checked {
@@ -33,7 +37,58 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         added.map_err(|why| why.to_string())?;
         networks::assign_ports(&mut service.draft, &item.place());
     }
+    service
+        .deployed
+        .domains
+        .get(service.name)
+        .map_or(Ok(()), |added| add_from_options(service, added))
+}
+
+/// A label keeps them for the next command, which would otherwise take the site off its domain.
+fn add_from_options(service: &mut Service<'_>, added: &[String]) -> Checked {
+    if service.kind != Kind::App || matches!(service.names.attachment, Attachment::None) {
+        return Err(service
+            .node
+            .message("a job, or a service without a network, can't have a domain"));
+    }
+    for text in added {
+        let option = format!("--domain {text}");
+        let parsed = domain(text).map_err(|why| format!("{option}: {why}"))?;
+        parsed
+            .add_to(&mut service.draft, &RuleSettings::default(), &option)
+            .map_err(|why| why.to_string())?;
+        networks::assign_ports(&mut service.draft, &option);
+    }
+    service.label(COMPOSE_DOMAINS, &added.join(","));
     Ok(())
+}
+
+impl Project {
+    /// The service that a domain is for: the named one, or else the only one that is likely to serve a site.
+    pub fn service_for_domain(&self, named: Option<&str>) -> Checked<&str> {
+        let all = self.root.entries_at("services")?;
+        let is_open =
+            |port: &Node| port.text().is_ok_and(|it| !it.starts_with("127.")) || port.is_map();
+        let publishes = |node: &Node| node.items_at("ports").is_ok_and(|it| it.iter().any(is_open));
+        let is_built = |node: &Node| node.get("build").is_some();
+        let rules: [&dyn Fn(&Node) -> bool; 4] =
+            [&|_| true, &publishes, &|it| publishes(it) && is_built(it), &|it| {
+                is_built(it) && !all.iter().any(|it| publishes(&it.1))
+            }];
+        let only = |rule: &&dyn Fn(&Node) -> bool| match Vec::from_iter(
+            all.iter().filter(|it| rule(&it.1)),
+        )[..]
+        {
+            [only] => Some(only),
+            _ => None,
+        };
+        let found = named
+            .map_or_else(|| rules.iter().find_map(only), |name| all.iter().find(|it| it.0 == name));
+        found.map(|it| it.0.as_str()).ok_or_else(|| {
+            let names = Vec::from_iter(all.iter().map(|it| it.0.as_str())).join(", ");
+            format!("write --domain SERVICE=NAME, with one of the services {names}")
+        })
+    }
 }
 
 fn settings(item: &Node) -> Checked<RuleSettings> {

@@ -102,24 +102,11 @@ fn identity(service: &mut Service<'_>) -> Checked {
 fn image(service: &mut Service<'_>) -> Checked {
     let node = service.node;
     node.entries()?;
-    match (node.get("image"), node.get("build")) {
-        (Some(_), Some(build)) => service.report.warn(build, "is ignored: agents pull 'image'"),
-        (None, Some(build)) => {
-            return Err(build.message("images aren't built: push one, and name it in 'image'"));
-        }
-        (_, None) => {}
-    }
-    let image = node.required("image")?;
-    let name = image.text()?.trim();
-    if name.is_empty()
-        || name.ends_with(':')
-        || name.starts_with('/')
-        || name.contains(char::is_whitespace)
-    {
-        return Err(image.message(format_args!("{name:?} is not the name of an image")));
-    }
+    let built = crate::builds::map(service)?;
+    let name = built.as_deref().map_or_else(|| pulled_image(node), Ok)?;
     *service.container() = json!({"type": "DOCKER", "docker": {"image": name}});
     match node.text_at("pull_policy")? {
+        _ if built.is_some() => {}
         None | Some("missing" | "if_not_present") => {}
         Some("always") => service.container()["docker"]["forcePullImage"] = true.into(),
         Some(_) => service
@@ -137,6 +124,19 @@ fn image(service: &mut Service<'_>) -> Checked {
         service.set("taskKillGracePeriodSeconds", seconds(grace), node);
     }
     Ok(())
+}
+
+fn pulled_image(service: &Node) -> Checked<&str> {
+    let image = service.required("image")?;
+    let name = image.text()?.trim();
+    if name.is_empty()
+        || name.ends_with(':')
+        || name.starts_with('/')
+        || name.contains(char::is_whitespace)
+    {
+        return Err(image.message(format_args!("{name:?} is not the name of an image")));
+    }
+    Ok(name)
 }
 
 /// Docker's option takes only the program, so the rest of an entry point goes before the command.

@@ -16,6 +16,13 @@ pub(crate) fn normalise(service: &mut Node) -> Checked {
     for (key, value) in service.entries_mut() {
         match (key.as_str(), &value.content) {
             ("deploy", _) => value.get_mut("labels").map_or(Ok(()), to_mapping)?,
+            ("build", Content::Text(_)) => {
+                value.content = Content::Map(vec![("context".to_owned(), value.clone())]);
+            }
+            ("build", _) => {
+                let mut pairs = value.entries_mut().filter(|it| it.0 == "args" || it.0 == "labels");
+                pairs.try_for_each(|(_, node)| to_mapping(node))?;
+            }
             ("extra_hosts", Content::Map(hosts)) => value.content = host_list(hosts)?,
             (key, _) if PAIRS.contains(&key) => to_mapping(value)?,
             (key, Content::Text(_)) if LISTS.contains(&key) => {

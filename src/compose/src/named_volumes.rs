@@ -137,7 +137,9 @@ impl OwnVolumes {
             (is_meant && is_own).then_some((it.name().ok()?, is_numbered))
         };
         let all = project.root.entries_at("volumes").unwrap_or_default();
-        Self { names: all.iter().filter_map(own).collect() }
+        let of_folders =
+            crate::folders::volume_names(project, services).into_iter().map(|name| (name, false));
+        Self { names: all.iter().filter_map(own).chain(of_folders).collect() }
     }
 
     pub fn is_empty(&self) -> bool {

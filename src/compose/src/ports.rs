@@ -176,10 +176,7 @@ fn add(service: &mut Service<'_>, item: &Node, port: &Port<'_>) -> Checked {
     }
     let ports = published(&text).map(|it| if port.is_private { it.private() } else { it });
     let ports = ports.map_err(|why| item.message(why))?;
-    if port.is_for_services
-        && in_cluster_networks(service)
-        && !crate::domains::is_routed(service.node)
-    {
+    if port.is_for_services && in_cluster_networks(service) && !crate::domains::is_routed(service) {
         return Ok(());
     }
     ports.add_mappings(&mut service.draft, &item.place()).map_err(|why| item.message(why))

@@ -43,6 +43,8 @@ pub struct Project {
     pub id: String,
     /// As Docker has it before the names of volumes.
     pub(crate) name: String,
+    /// Absolute.
+    pub(crate) directory: PathBuf,
     pub(crate) root: Node,
     pub(crate) variables: Variables,
     pub(crate) profiles: Vec<String>,
@@ -118,11 +120,20 @@ impl Sources {
 
     pub fn into_project(self) -> Checked<(Project, Report)> {
         let Self { id, name, documents, profiles, mut loader } = self;
+        let directory = documents[0].origin.directory.clone();
         let mut root = loader.combine(documents, 0)?;
         root.name_paths("");
         hooks::expand(&mut root, &mut loader.budget, &mut loader.report)?;
         Ok((
-            Project { id, name, root, variables: loader.variables, profiles, one_off: None },
+            Project {
+                id,
+                name,
+                directory,
+                root,
+                variables: loader.variables,
+                profiles,
+                one_off: None,
+            },
             loader.report,
         ))
     }

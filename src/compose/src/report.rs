@@ -7,10 +7,11 @@ use meros_proto::spelling::suggestion;
 use crate::node::Node;
 
 /// Our own keys. Others that begin like them are probably misspelt.
-const EXTENSIONS: [&str; 8] = [
+const EXTENSIONS: [&str; 9] = [
     "x-meros-autoscale",
     "x-meros-defaults",
     "x-meros-domains",
+    "x-meros-folders",
     "x-meros-ordered",
     "x-meros-shared",
     "x-meros-signal",

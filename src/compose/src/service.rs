@@ -11,6 +11,7 @@ use crate::names::ServiceNames;
 use crate::node::Node;
 use crate::project::Project;
 use crate::report::{Checked, Report};
+use crate::sources::LocalSources;
 use crate::values::Values;
 
 /// A service while it becomes an app. A job is made from such a draft.
@@ -29,6 +30,7 @@ pub(crate) struct Service<'a> {
     pub(crate) embeds_configs: bool,
     /// The secrets and configs that the project stores.
     pub(crate) values: &'a mut Values,
+    pub(crate) sources: &'a mut LocalSources,
     pub(crate) report: &'a mut Report,
 }
 
@@ -48,6 +50,15 @@ impl Service<'_> {
 
     pub(crate) fn label(&mut self, name: &str, value: &str) {
         self.draft.edit("labels", &self.node.place())[name] = value.into();
+    }
+
+    /// Refuses a path of the host that none of the cluster's hosts can have.
+    pub(crate) fn check_host_path(&self, node: &Node, path: &std::path::Path) -> Checked {
+        // A service that runs has a daemon that its agent doesn't use.
+        match path.ends_with("docker.sock") && !self.deployed.has_docker && !self.deployed.has_app(self.name) {
+            true => Err(node.message("no agent has a Docker daemon, so there is no such socket: leave this service out, or the mount")),
+            false => Ok(()),
+        }
     }
 
     /// Why Swarm's templates have no effect in it.

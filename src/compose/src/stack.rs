@@ -19,6 +19,7 @@ use crate::order::{self, Step};
 use crate::project::Project;
 use crate::report::{Checked, Report};
 use crate::service::Service;
+use crate::sources::LocalSources;
 use crate::values::Values;
 use crate::yaml::Budget;
 use crate::{mapping, networks, ports};
@@ -45,6 +46,8 @@ pub struct Stack {
     pub steps: Vec<Step>,
     /// What has to be stored before them.
     pub values: Values,
+    /// What has to be built and sent before them.
+    pub sources: LocalSources,
     /// The cluster networks that they join.
     pub networks: Networks,
     /// The names of the files' other services.
@@ -86,7 +89,7 @@ impl Stack {
         // The others are mapped too, because they take ports of ranges.
         for &Member { name, node, kind, defaults } in &members {
             let (is_selected, mut unheard) = (selected.contains(name), Report::default());
-            let mut unused = Values::new();
+            let (mut unused, mut unsent) = (Values::new(), LocalSources::default());
             let mut service = Service {
                 name,
                 node,
@@ -99,6 +102,7 @@ impl Stack {
                 published: &mut published,
                 embeds_configs: defaults == Defaults::Marathon || deployed.embeds_configs(name),
                 values: if is_selected { &mut self.values } else { &mut unused },
+                sources: if is_selected { &mut self.sources } else { &mut unsent },
                 report: if is_selected { report } else { &mut unheard },
             };
             mapping::map(&mut service);

@@ -1,6 +1,7 @@
 //! A service's volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use meros_draft::units::mebibytes;
 use meros_draft::{mounts, named_volumes, push};
@@ -8,6 +9,7 @@ use meros_proto::placeholders;
 use serde_json::json;
 
 use crate::defaults::{Defaults, KEPT};
+use crate::folders::{self, Folder};
 use crate::named_volumes::{Choice, Declared};
 use crate::node::{Node, count, switch};
 use crate::ordered;
@@ -118,6 +120,16 @@ fn borrowed<'a>(service: &mut Service<'a>) -> Checked<Vec<Mount<'a>>> {
     Ok(mounts)
 }
 
+impl Project {
+    /// Whether a service needs an agent with a Docker daemon for its socket.
+    pub fn mounts_docker_socket(&self) -> bool {
+        let services = self.root.entries_at("services").unwrap_or_default().iter();
+        services
+            .flat_map(|it| it.1.items_at("volumes").unwrap_or_default())
+            .any(|it| source_of(it).ends_with("/docker.sock"))
+    }
+}
+
 /// Whether one of the service's own volumes is a persistent one.
 pub(crate) fn has_persistent(project: &Project, service: &Node) -> bool {
     service.items_at("volumes").unwrap_or_default().iter().any(|item| {
@@ -218,12 +230,21 @@ fn bind(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     if mount.source.is_empty() {
         return Err(mount.node.message("'source' is missing"));
     }
-    let path = mount.node.resolve(mount.source).display().to_string();
-    if !mount.source.starts_with('/') {
-        let why =
-            format!("{path} isn't copied and must exist on the agents; 'configs' sends files");
-        service.report.warn(mount.node, why);
+    let Mount { node, source, target, is_read_only, .. } = *mount;
+    let path = &node.resolve(source);
+    match (source.starts_with('/'), service.deployed.sends_folders) {
+        (true, _) => service.check_host_path(node, path)?,
+        (false, true) => match (Folder { node, path, target, is_read_only }).choose(service)? {
+            folders::Choice::Send => return Ok(()),
+            folders::Choice::Volume => return volume_for_folder(service, mount, path),
+            folders::Choice::Host => {}
+        },
+        (false, false) => {
+            let why = "isn't copied and must exist on the agents; --send-files and `meros deploy` send it";
+            service.report.warn(node, format_args!("{} {why}", path.display()));
+        }
     }
+    let path = path.display().to_string();
     if mount.must_exist {
         if mount.selinux.is_some() {
             service.report.warn(mount.node, "'selinux' is ignored with create_host_path: false");
@@ -240,6 +261,16 @@ fn bind(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     } else {
         add_directory(service, &path, mount);
     }
+    Ok(())
+}
+
+/// It begins with what the image has there, and with that folder's owner, so that the service can write.
+fn volume_for_folder(service: &mut Service<'_>, mount: &Mount<'_>, path: &Path) -> Checked {
+    let name = folders::volume_name(service.project, path);
+    let reference =
+        named_volumes::reference(&name, None, [], false).map_err(|why| mount.node.message(why))?;
+    let modes = (mount.is_read_only, false);
+    named_volumes::add(&mut service.draft, &reference, mount.target, modes, &mount.node.place());
     Ok(())
 }
 

@@ -69,6 +69,17 @@ fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
 }
 
 impl Domain {
+    /// As `NAME[/PATH][:PORT]`.
+    pub fn with_port(&self) -> String {
+        self.port
+            .iter()
+            .fold(format!("{}{}", self.name, self.path), |text, port| format!("{text}:{port}"))
+    }
+
+    pub fn has_port(&self) -> bool {
+        self.port.is_some()
+    }
+
     /// Adds a rule, or changes the one for this name and path.
     ///
     /// # Errors

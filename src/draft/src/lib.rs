@@ -9,6 +9,7 @@ pub mod json;
 mod mistake;
 
 pub mod autoscale;
+pub mod builds;
 pub mod configs;
 pub mod constraints;
 pub mod domains;

@@ -5,6 +5,7 @@ pub(crate) mod apply;
 pub mod completion;
 pub(crate) mod compose;
 pub(crate) mod debug;
+pub(crate) mod deploy;
 pub(crate) mod events;
 pub(crate) mod export;
 pub(crate) mod frameworks;

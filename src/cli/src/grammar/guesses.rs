@@ -21,7 +21,9 @@ const GUESSES: &[(&str, &str, &str)] = &[
     ("compose", "top stats", "`meros top PROJECT`"),
     ("compose", "port", "`meros compose ps` shows the ports"),
     ("compose", "pull", "agents pull what they lack, or at each launch with `pull_policy: always`"),
-    ("compose", "build push", "build and push images with another tool, such as Docker"),
+    ("compose", "push", "`meros compose build` stores its images in the cluster"),
+    ("push", "", "`meros image push`"),
+    ("image", "build", "`meros build`"),
     ("compose", "version", "`meros version`"),
 ];
 

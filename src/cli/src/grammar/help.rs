@@ -6,13 +6,16 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Most used",
         &[
-            "dev", "init", "login", "app", "compose", "job", "apply", "secret", "status", "logs",
+            "dev", "init", "login", "deploy", "app", "compose", "job", "secret", "status", "logs",
             "exec", "why",
         ],
     ),
     (
         "Workloads",
         &[
+            "build",
+            "image",
+            "apply",
             "diff",
             "export",
             "pod",

@@ -19,6 +19,7 @@ use crate::verb::Verb;
 /// The nouns with their other names. Without a verb they list.
 const NOUNS: &[(&str, &[&str])] = &[
     ("app", &["apps"]),
+    ("image", &["images"]),
     ("pod", &["pods"]),
     ("group", &["groups"]),
     ("deployment", &["deployments"]),

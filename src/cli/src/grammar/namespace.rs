@@ -9,6 +9,9 @@ use super::{skip_options, word};
 
 /// For these the namespace is the beginning of ids, which no server compares with the namespaces.
 pub(crate) const FOR_WORKLOADS: &[&str] = &[
+    "deploy",
+    "build",
+    "image",
     "app",
     "pod",
     "group",

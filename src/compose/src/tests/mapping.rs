@@ -380,7 +380,7 @@ fn what_cannot_work_is_refused() {
         service(keys).assert_says("error", says);
     }
     for (services, says) in [
-        ("a: {build: .}", "images aren't built"),
+        ("a: {build: 'https://example.com/a.git'}", "only a local folder can be built"),
         ("a: ", "'image' is missing"),
         ("a_b: {image: x}, a-b: {image: x}", "has the same id"),
         ("a: {image: x, ports: ['1:1']}, b: {image: x, ports: ['1:2']}", "publishes 1/tcp, too"),

@@ -29,6 +29,9 @@ pub struct Change {
     no_wait: bool,
     #[arg(skip)]
     is_quiet: bool,
+    /// `meros deploy` prints the addresses of all its apps itself, and quotes those that have failed.
+    #[arg(skip)]
+    pub is_of_deploy: bool,
     /// Fail if the app isn't as requested after this time, such as 5m. The deployment continues
     #[arg(long, value_name = "TIME", value_parser = spans::parse_typed)]
     timeout: Option<Duration>,
@@ -70,6 +73,7 @@ impl Change {
             force: false,
             no_wait: false,
             is_quiet: false,
+            is_of_deploy: false,
             timeout,
             monitor,
             confirmation,
@@ -193,6 +197,9 @@ impl Change {
             meros_cli_shared::output::print::with_progress("deploying", waiting),
         )
         .await;
+        if self.is_of_deploy && !is_silent && !matches!(result, Ok(Ok(_))) {
+            super::why::quote_failed(&self.cluster, &apps, text(&answer["version"])).await;
+        }
         let is_done = result.map_err(|_| {
             follower
                 .giving_up(&format!("not as requested after {}", spans::text(limit)))
@@ -206,7 +213,7 @@ impl Change {
             .await?;
             let urls = super::routed::verify(&self.cluster, kept, sent).await?;
             follower.say_done(id);
-            for line in addresses.iter().chain(&urls).filter(|_| !is_silent) {
+            for line in addresses.iter().chain(&urls).filter(|_| !is_silent && !self.is_of_deploy) {
                 outln!("{line}");
             }
         }

@@ -5,6 +5,7 @@ pub mod change;
 pub mod collision;
 mod definitions;
 pub mod deployments;
+pub mod from_options;
 pub mod groups;
 mod list;
 mod listening;

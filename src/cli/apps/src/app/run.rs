@@ -39,7 +39,7 @@ pub(super) struct Flags {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    change: Change,
+    pub(super) change: Change,
     /// The image, and what its entry point gets as arguments
     // One argument: everything behind the image belongs to the command, options too.
     #[arg(

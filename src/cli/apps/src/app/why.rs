@@ -173,6 +173,23 @@ async fn print_deployments(marathon: &Api, app: &Value) {
     }
 }
 
+/// Prints the last lines of one task for each app that isn't well: of one that has failed since the change at
+/// `version`, or else of an unhealthy one.
+pub(super) async fn quote_failed(cluster: &Cluster, apps: &[String], version: &str) {
+    let (master, marathon) = (Api::master(&cluster.master), Api::marathon(&cluster.marathon));
+    for id in apps {
+        let answer: Value = marathon.get(&super::path(id)).await.unwrap_or_default();
+        let failure = &answer["app"]["lastTaskFailure"];
+        let is_unhealthy =
+            |task: &&Value| items(&task["healthCheckResults"]).any(|it| it["alive"] == false);
+        let failed = (text(&failure["timestamp"]) >= version).then(|| &failure["taskId"]);
+        let unhealthy = || items(&answer["app"]["tasks"]).find(is_unhealthy).map(|it| &it["id"]);
+        if let Some(task) = failed.or_else(unhealthy).and_then(Value::as_str) {
+            task::show::print_quote(task, &task::show::last_lines(&master, task).await);
+        }
+    }
+}
+
 /// The task that ended last, unless the app has recovered from that.
 fn crashed_task<'a>(state: &'a AppState, status: &'a Status) -> Option<&'a str> {
     let (failure, restart) = (&state.app["lastTaskFailure"], &status.last_restart);

@@ -102,6 +102,11 @@ impl Routes {
         for problem in self.problems() {
             errln!("warning: {}", escape(&problem));
         }
+        Ok(self.lines(subject))
+    }
+
+    /// One for each URL of `subject`.
+    pub fn lines(&self, subject: &str) -> Vec<String> {
         let lines = self.all().flat_map(|it| it.addresses.iter()).map(|it| {
             let note = if it.certificate == "pending" {
                 " (its certificate is being ordered)"
@@ -110,7 +115,7 @@ impl Routes {
             };
             escape(&format!("{subject} is at {}{note}", it.url.as_str())).into_owned()
         });
-        Ok(lines.collect())
+        lines.collect()
     }
 
     async fn read_for(master: &Api, app: &str) -> Result<Self, Failure> {

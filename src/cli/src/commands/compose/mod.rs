@@ -6,6 +6,7 @@
 
 pub(super) mod applied;
 mod changes;
+pub(super) mod deployed;
 mod docker_volumes;
 mod exec;
 mod inspect;
@@ -16,6 +17,7 @@ mod open_ports;
 mod orphans;
 mod projects;
 mod running;
+mod sources;
 mod up;
 pub(super) mod values;
 mod volumes;
@@ -93,6 +95,15 @@ Examples:
         #[command(flatten)]
         flags: changes::ChangeFlags,
     },
+    /// Build the images of the services, and change no service
+    Build {
+        #[command(flatten)]
+        operands: Operands,
+        #[command(flatten)]
+        cluster: Cluster,
+        #[command(flatten)]
+        options: meros_cli_images::build::Options,
+    },
     /// Remove the services; the data of their volumes is kept
     Down {
         #[command(flatten)]
@@ -164,12 +175,28 @@ pub(crate) async fn run(Flags { mut shared, verb }: Flags) -> Result<(), Failure
                 Selection { services: operands.services(), skips_dependencies: up.no_deps };
             let running = Running::read(&flags.change.cluster, &batch, &project.id).await;
             // Mistakes in the files are reported also if the cluster is out of reach.
-            let deployed = match &running {
+            let mut deployed = match &running {
                 Ok(running) => running.deployed(&flags.change.cluster, &project).await?,
                 Err(_) => Deployed::default(),
             };
+            deployed.builds_all = up.build;
+            deployed.sends_folders |= up.send_files;
             let stack = shared.stack(&project, &selection, &deployed, report)?;
             up::run(stack, running?, &batch, &up, flags).await.map(drop)
+        }
+        Verb::Build { operands, cluster, options } => {
+            let (project, mut report) = shared.project(&operands)?;
+            let selection = Selection { services: operands.services(), skips_dependencies: true };
+            let mut deployed = Running::read(&cluster, &batch, &project.id)
+                .await?
+                .deployed(&cluster, &project)
+                .await?;
+            deployed.builds_all = true;
+            let stack = Stack::of(&project, &selection, &deployed, &mut report);
+            // They are about running the services.
+            report.warnings.clear();
+            finish(report, false)?;
+            sources::build(&cluster, &batch, &stack, &options).await
         }
         Verb::Down { operands, flags, .. } => {
             let running = shared.running(&operands, &flags.change.cluster, &batch).await?;

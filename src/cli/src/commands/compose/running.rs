@@ -6,9 +6,11 @@
 use meros_api::jobs::{JobStatus, Run};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::agents::Agents;
 use meros_cli_shared::cluster::tasks::{Tasks, job_of};
 use meros_cli_shared::cluster::{frameworks, joining};
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::namespace_of;
 use meros_cli_tasks::job::run_path;
 use meros_compose::{Deployed, Fabric, Project, is_step_of, job_prefix};
 use meros_draft::json::{items, text};
@@ -135,6 +137,15 @@ impl Running {
                 found => found?,
             };
             deployed.volumes.extend(found.into_iter().map(|it| it.key.name));
+        }
+        // Only Marathon may be within reach, and then the project sends nothing.
+        if project.has_sources() {
+            deployed.namespace = namespace_of(&cluster.master, &self.id).await.ok();
+        }
+        if project.mounts_docker_socket() {
+            let agents = Agents::at(&Api::master(&cluster.master), "/slaves?docker=true").await;
+            deployed.has_docker =
+                !agents.is_ok_and(|it| it.slaves.is_empty() && it.recovered_slaves.is_empty());
         }
         if deployed.fabric.is_none() && joining::is_default(&cluster.master).await? {
             deployed.fabric = Some(Fabric::ClusterNetworks);

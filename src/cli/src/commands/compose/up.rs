@@ -27,6 +27,7 @@ use super::jobs::{Runner, Wait};
 use super::networks::Pending;
 use super::open_ports;
 use super::running::{Running, read_group, service_of};
+use super::sources::Unsent;
 use super::values::Stored;
 
 /// How often health is read while Marathon's events are out of reach.
@@ -50,6 +51,14 @@ pub(super) struct UpFlags {
     /// If Docker has a volume of the project on several agents, use the data on this one. May be repeated
     #[arg(long, value_name = "AGENT")]
     volumes_on: Vec<String>,
+    /// Also build the services that name an image
+    #[arg(long)]
+    pub(super) build: bool,
+    /// Send the project's mounted files, and make volumes of its data folders, as `meros deploy` does
+    #[arg(long)]
+    pub(super) send_files: bool,
+    #[arg(skip)]
+    pub(super) build_options: meros_cli_images::build::Options,
 }
 
 impl UpFlags {
@@ -96,6 +105,8 @@ pub(super) async fn run(
     }
     check_owners(&marathon, &stack, &before).await?;
     let removals = removals(&stack, &before, up.prune, &flags)?;
+    let (cluster, sources) = (&flags.change.cluster.clone(), std::mem::take(&mut stack.sources));
+    let unsent = Unsent::read(cluster, &sources, &up.build_options, &mut stack).await?;
     let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
     let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
@@ -111,19 +122,24 @@ pub(super) async fn run(
         }
         found => found?,
     };
-    let mut differences = Vec::from_iter(networks.changes().chain(values.changes(&stack)));
+    let mut differences =
+        Vec::from_iter(networks.changes().chain(values.changes(&stack)).chain(unsent.changes()));
+    sources.choices.values().for_each(|line| errln!("{}", escape(line)));
     let lines = networks
         .changes()
+        .chain(unsent.changes().filter(|_| flags.dry_run))
         .filter(|_| !flags.hides_changes)
         .map(|it| format!("{} {}", it.action, it.id));
     let lines = lines.chain(volumes.changes());
     lines.filter(|_| !flags.change.is_silent()).for_each(|line| outln!("{line}"));
     if !flags.dry_run {
+        // First, so that a build that fails changes nothing.
+        let has_built = Box::pin(unsent.send(cluster, batch, &mut stack)).await?;
         networks.store(&flags.change.cluster.master).await?;
         volumes.store(&flags.change.cluster.master).await?;
         let stored = values.store(&mut stack).await?;
         stored.iter().filter(|_| !flags.change.is_silent()).for_each(|line| outln!("{line}"));
-        if !stored.is_empty() {
+        if !stored.is_empty() || has_built {
             checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
         }
     } else if !stack.values.is_empty() && !flags.hides_changes {

@@ -83,6 +83,7 @@ pub(super) async fn find(
     let mut all = Vec::from_iter(masters.masters.iter().filter_map(of_master));
     all.extend(upgrade::problem(master).await);
     all.extend(host::problems(master).await);
+    all.extend(meros_cli_images::image::problems(master).await);
     // A cause comes before its victims.
     all.extend(Quotas::read(master).await.attention());
     all.extend(of_agents(master, agents).await);

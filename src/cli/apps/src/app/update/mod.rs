@@ -13,6 +13,8 @@ use meros_draft::constraints::{Constraint, constraint};
 use meros_draft::domains::{Domain, domain};
 use meros_draft::ports::{Published, published};
 use meros_draft::{Draft, Mistake, configs, mounts, secrets};
+use meros_proto::image_name::ImageName;
+use meros_proto::labels::IMAGE;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -56,7 +58,7 @@ pub struct Flags {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    change: Change,
+    pub(super) change: Change,
     /// Arguments for the image's entry point, in place of all earlier ones
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -283,6 +285,10 @@ impl Flags {
                 *container = json!({ "type": "DOCKER" });
             }
             container["docker"]["image"] = image.clone().into();
+            if ImageName::parse(image).is_ok_and(|it| it.is_of_cluster() && it.digest().is_none()) {
+                // The tag may lead to a new build.
+                draft.set_label(IMAGE, Some("resolve"), "--image");
+            }
         }
         if let Some(cmd) = &self.cmd {
             draft.set("cmd", cmd.clone(), "--cmd");

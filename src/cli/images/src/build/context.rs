@@ -1,0 +1,91 @@
+//! Packs what a build reads: its folder without what `.dockerignore` excludes, and its Dockerfile.
+
+use std::path::{Path, PathBuf};
+
+use meros_archive::Selection;
+use meros_cli_shared::failure::Failure;
+use meros_draft::builds::{Dockerfile, Recipe};
+use meros_proto::image_name::CLUSTER_REGISTRY;
+use meros_runtime::text_file;
+use meros_volumes::SentFiles;
+
+use crate::Part;
+
+pub(super) struct Context {
+    /// It has the folder `context`, the `Dockerfile` and an empty file `ignore`.
+    pub(super) part: Part,
+    pub(super) dockerfile: String,
+    /// Unless it is written in a Compose file.
+    pub(super) file: Option<PathBuf>,
+}
+
+/// The one that is taken if none is named.
+pub fn dockerfile_in(folder: &Path) -> Option<PathBuf> {
+    ["Dockerfile", "dockerfile", "Containerfile"]
+        .map(|name| folder.join(name))
+        .into_iter()
+        .find(|it| it.is_file())
+}
+
+impl Context {
+    pub(super) fn pack(recipe: &Recipe) -> Result<Self, Failure> {
+        let folder = &recipe.context;
+        if !folder.is_dir() {
+            return Err(Failure::new(format!("{} is no folder", folder.display())));
+        }
+        let missing = || Failure::new(format!("there is no Dockerfile in {}", folder.display()));
+        let (dockerfile, file) = match &recipe.dockerfile {
+            Dockerfile::Text(text) => (text.clone(), None),
+            Dockerfile::File(file) => (read(file)?, Some(file.clone())),
+            Dockerfile::Usual => dockerfile_in(folder)
+                .ok_or_else(missing)
+                .and_then(|it| Ok((read(&it)?, Some(it))))?,
+        };
+        let mut selection = Selection::all(folder);
+        let own = file.as_ref().map(|it| PathBuf::from(format!("{}.dockerignore", it.display())));
+        let usual = [".containerignore", ".dockerignore"].map(|name| folder.join(name));
+        if let Some(ignore) = own.into_iter().chain(usual).find(|it| it.is_file()) {
+            let added = selection.add_dockerignore(&read(&ignore)?);
+            added.map_err(|why| Failure::new(format!("{}:{why}", ignore.display())))?;
+        }
+        let top = Path::new(SentFiles::TOP);
+        let packed = selection.list(folder).and_then(|files| {
+            Part::pack(0o755, |archive| {
+                archive.add_folder(top)?;
+                archive.add_bytes(&top.join("Dockerfile"), dockerfile.as_bytes())?;
+                archive.add_bytes(&top.join("ignore"), b"")?;
+                archive.add(&top.join("context"), folder, &files)
+            })
+        });
+        let unpacked = |error: std::io::Error| {
+            Failure::new(error.to_string())
+                .hint("list what the build doesn't need in .dockerignore")
+        };
+        Ok(Self { part: packed.map_err(unpacked)?, dockerfile, file })
+    }
+
+    /// A job has no credential with which it could pull one of the cluster's own images.
+    pub(super) fn check_base_images(&self) -> Result<(), Failure> {
+        let is_from = |line: &&str| {
+            line.trim_start().get(..5).is_some_and(|it| it.eq_ignore_ascii_case("from "))
+        };
+        match self
+            .dockerfile
+            .lines()
+            .filter(is_from)
+            .find(|it| it.contains(&format!(" {CLUSTER_REGISTRY}/")))
+        {
+            Some(line) => Err(Failure::new(format!(
+                "a build can't pull from the cluster's own registry: {line}"
+            ))
+            .hint("make that image a stage of this Dockerfile, or build with --local")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
+    let text = text_file::read(file)
+        .map_err(|error| Failure::new(format!("{}: {error}", file.display())))?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}

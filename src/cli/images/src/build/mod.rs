@@ -1,0 +1,139 @@
+//! Builds an image in the cluster, or with the user's own program, and gives it a tag.
+//!
+//! ```text
+//! pack the context → unchanged since the tag's build? → send it → a job runs Buildah, which writes to its sandbox
+//!   → the leader takes the new layers from there, with the user's rights → the user puts the manifest
+//! ```
+//!
+//! So neither the job nor its agent has a right to the registry.
+
+mod command;
+mod context;
+mod job;
+mod local;
+mod secrets;
+
+use std::collections::BTreeSet;
+
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
+use meros_draft::builds::Recipe;
+use meros_draft::units;
+use serde_json::json;
+
+pub use self::command::{Flags, Inputs, run};
+use self::context::Context;
+pub use self::context::dockerfile_in;
+use crate::manifest::Manifest;
+use crate::part::digest_of;
+use crate::{Registry, Tag};
+
+/// How images are built.
+#[derive(Debug, Clone, Default, clap::Args)]
+#[command(next_help_heading = "Builds")]
+pub struct Options {
+    /// Run all steps again
+    #[arg(long)]
+    no_cache: bool,
+    /// Ask for newer base images
+    #[arg(long)]
+    pull: bool,
+    /// Build with this machine's Docker or Buildah, and push the result
+    #[arg(long)]
+    local: bool,
+    /// The memory that is reserved for a build, which may use more [default: 256m]
+    #[arg(long, value_name = "SIZE", value_parser = units::mebibytes, conflicts_with = "local")]
+    build_memory: Option<f64>,
+    /// The network of a build: bridge, host, none or one of the cluster's [default: bridge]
+    #[arg(long, value_name = "NETWORK", conflicts_with = "local")]
+    build_network: Option<String>,
+}
+
+/// An image whose sources have been read.
+pub struct Build<'a> {
+    pub tag: Tag,
+    recipe: &'a Recipe,
+    options: &'a Options,
+    registry: Registry,
+    context: Context,
+    /// The digest of all that it is made from, apart from secrets and base images.
+    source: String,
+    /// What the tag leads to, if that has the same source and is whole.
+    unchanged: Option<String>,
+    /// The layers of the tag's image, as far as the cluster has them.
+    known_layers: BTreeSet<String>,
+}
+
+impl<'a> Build<'a> {
+    /// Changes nothing in the cluster.
+    pub async fn prepare(
+        cluster: &Cluster,
+        tag: Tag,
+        recipe: &'a Recipe,
+        options: &'a Options,
+    ) -> Result<Self, Failure> {
+        let context = Context::pack(recipe)?;
+        let registry = Registry::open(&cluster.master, &tag.namespace).await?;
+        let secrets = Vec::from_iter(recipe.secrets.keys());
+        let source = digest_of(
+            json!([context.part.digest, recipe.options(), secrets]).to_string().as_bytes(),
+        );
+        let (mut known_layers, mut unchanged) = (BTreeSet::new(), None);
+        if let Some((digest, manifest)) = registry.manifest(&tag).await? {
+            for layer in manifest.layers() {
+                known_layers.extend(registry.has(layer).await.then(|| layer.to_owned()));
+            }
+            let is_same = manifest.source() == source && !options.no_cache && !options.pull;
+            let is_whole = manifest.layers().all(|it| known_layers.contains(it));
+            unchanged =
+                (is_same && is_whole && registry.has(manifest.config()).await).then_some(digest);
+        }
+        Ok(Self { tag, recipe, options, registry, context, source, unchanged, known_layers })
+    }
+
+    /// The image's digest, if there is nothing to build.
+    pub fn unchanged(&self) -> Option<&str> {
+        self.unchanged.as_deref()
+    }
+
+    /// Builds it if that is needed, and returns its digest.
+    pub async fn finish(&self, cluster: &Cluster, batch: &Api) -> Result<String, Failure> {
+        if let Some(digest) = &self.unchanged {
+            return Ok(digest.clone());
+        }
+        errln!("building {}", self.tag);
+        match self.options.local {
+            true => local::build(self).await,
+            false => Box::pin(job::build(self, cluster, batch)).await,
+        }
+    }
+
+    /// The TCP ports that the tag's image exposes, the lowest first.
+    pub async fn exposed_ports(&self) -> Result<Vec<u16>, Failure> {
+        let Some((_, manifest)) = self.registry.manifest(&self.tag).await? else {
+            return Ok(Vec::new());
+        };
+        let config = self.registry.config(&manifest).await?;
+        let exposed =
+            config["config"]["ExposedPorts"].as_object().into_iter().flat_map(|it| it.keys());
+        let ports = BTreeSet::from_iter(
+            exposed.filter_map(|it| it.trim_end_matches("/tcp").parse::<u16>().ok()),
+        );
+        Ok(ports.into_iter().collect())
+    }
+
+    /// Those of the recipe, and those that both builders have for the cache.
+    fn builder_options(&self) -> Vec<String> {
+        let own = [(self.options.no_cache, "--no-cache"), (self.options.pull, "--pull")];
+        let own = own.into_iter().filter(|it| it.0).map(|it| it.1.to_owned());
+        self.recipe.options().into_iter().chain(own).collect()
+    }
+
+    async fn put(&self, config: &[u8], layers: Vec<serde_json::Value>) -> Result<String, Failure> {
+        let config =
+            crate::Part::of_bytes(config).map_err(|error| Failure::new(error.to_string()))?;
+        self.registry.send(&config).await?;
+        self.registry.put(&self.tag, &Manifest::new(&config, layers, Some(&self.source))).await
+    }
+}

@@ -1,0 +1,93 @@
+//! Builds a project's images and sends its files, and puts their digests into its definitions.
+
+use meros_api::previews;
+use meros_cli_images::build::{Build, Options};
+use meros_cli_images::{Part, Registry, Tag};
+use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::objects::namespace_of;
+use meros_compose::{LocalSources, Stack};
+
+/// Stands for the digest of an image until that is built.
+const UNBUILT: &str = "sha256:0000000000000000000000000000000000000000000000000000000000000000";
+
+/// What has been read, and may have yet to reach the cluster.
+pub(super) struct Unsent<'a> {
+    builds: Vec<Build<'a>>,
+    files: Vec<Part>,
+}
+
+impl<'a> Unsent<'a> {
+    /// Changes nothing in the cluster. Afterwards the definitions can be checked and compared.
+    pub(super) async fn read(
+        cluster: &Cluster,
+        sources: &'a LocalSources,
+        options: &'a Options,
+        stack: &mut Stack,
+    ) -> Result<Self, Failure> {
+        let (mut builds, mut files) = (Vec::new(), Vec::new());
+        for upload in &sources.uploads {
+            let packed = Part::of_files(&upload.path, upload.selection.clone(), upload.is_writable);
+            let part = packed.map_err(|error| {
+                Failure::new(error.to_string()).hint("list what isn't to be sent in .gitignore")
+            })?;
+            stack.fill_in(&upload.placeholder, &part.digest);
+            files.push(part);
+        }
+        for (image, recipe) in &sources.builds {
+            let build = Build::prepare(cluster, Tag::parse(image)?, recipe, options).await?;
+            stack.pin(image, build.unchanged().unwrap_or(UNBUILT));
+            builds.push(build);
+        }
+        Ok(Self { builds, files })
+    }
+
+    /// The images that would be built.
+    pub(super) fn changes(&self) -> impl Iterator<Item = previews::Change> {
+        self.builds.iter().filter(|it| it.unchanged().is_none()).map(|build| previews::Change {
+            action: "build".to_owned(),
+            id: build.tag.to_string(),
+            ..previews::Change::default()
+        })
+    }
+
+    /// Returns whether the definitions have changed.
+    pub(super) async fn send(
+        &self,
+        cluster: &Cluster,
+        batch: &Api,
+        stack: &mut Stack,
+    ) -> Result<bool, Failure> {
+        for build in &self.builds {
+            stack.pin(&build.tag.to_string(), &build.finish(cluster, batch).await?);
+        }
+        // After the builds, which may take longer than `meros image prune` spares new files.
+        if !self.files.is_empty() {
+            let registry =
+                Registry::open(&cluster.master, &namespace_of(&cluster.master, &stack.id).await?)
+                    .await?;
+            for part in &self.files {
+                registry.send(part).await?;
+            }
+        }
+        Ok(self.changes().next().is_some())
+    }
+}
+
+/// `meros compose build`
+pub(super) async fn build(
+    cluster: &Cluster,
+    batch: &Api,
+    stack: &Stack,
+    options: &Options,
+) -> Result<(), Failure> {
+    if stack.sources.builds.is_empty() {
+        errln!("warning: no service has a `build`");
+    }
+    for (image, recipe) in &stack.sources.builds {
+        let build = Build::prepare(cluster, Tag::parse(image)?, recipe, options).await?;
+        outln!("{image}@{}", build.finish(cluster, batch).await?);
+    }
+    Ok(())
+}
