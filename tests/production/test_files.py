@@ -210,6 +210,8 @@ class Files(WithDatabase):
     def follow_the_readme(self):
         lines = re.findall(r"(?m)^meros (.*)", (ROOT / "README.md").read_text())
         self.assertGreater(len(lines), 4)
+        meros(self.one, "image builder buildah")
+        meros(self.one, "namespace update shop --allow build")
         # The stand-in has only one tag.
         printed = self.three.run(f"cd {ROOT}\n" + "\n".join(f"{MEROS} {line.replace(':1.29', ':latest')}" for line in lines))
         self.assertIn("Linux", printed)

@@ -1,0 +1,350 @@
+"""The cluster's registry, builds and `meros deploy`: three servers, and a member's machine that has no Docker."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import http.client
+import json
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import tarfile
+import unittest
+import urllib.request
+from pathlib import Path
+
+from cluster import MEROS, PORT, SETUP, kill, wait_for, wait_until_ready
+from hosts import CLIENT, shell
+from load import Client
+from test_hosts import OPTIONS, WithDatabase
+from test_setup import eventually, meros, tasks
+
+IMAGES = Path(os.environ["MEROS_TEST_IMAGES"])
+BLOBS = "/var/lib/meros/master/blobs-v1/sha256"
+DOCKERFILE = f"""FROM {CLIENT}:5000/busybox AS base
+RUN --mount=type=secret,id=key --mount=type=cache,target=/cache <<END
+set -e
+grep -q planted /run/secrets/key
+head -c 8 /dev/urandom | md5sum >/slow-step
+END
+ARG GREETING
+COPY . /www/
+RUN echo $GREETING >/www/greeting && cp /slow-step /www/ && chown -R nobody /www
+USER nobody
+HEALTHCHECK --interval=1s CMD wget -q -O /dev/null http://127.0.0.1:8000/greeting && touch /tmp/checked
+EXPOSE 8000
+CMD ["httpd", "-f", "-p", "8000", "-h", "/www"]
+
+FROM base AS other
+RUN false
+"""
+COMPOSE = """
+services:
+  web:
+    build: {context: web, target: base, args: [GREETING=hello], secrets: [key]}
+    expose: [8000]
+    volumes: ["./settings.txt:/www/settings.txt:ro", "./static:/www/static"]
+    stop_grace_period: 0s
+    restart: always
+    deploy: {replicas: 2}
+  db:
+    image: postgres
+    environment: {POSTGRES_PASSWORD: secret}
+    volumes: ["./pgdata:/var/lib/postgresql/data"]
+    restart: always
+secrets:
+  key: {file: key.txt}
+"""
+
+
+def digest_of(content):
+    return f"sha256:{hashlib.sha256(content).hexdigest()}"
+
+
+class WithMember(WithDatabase):
+    def set_up_team(self, options=""):
+        """The third server runs no tasks, and the member sends everything there."""
+        _, self.token = self.init(self.one)
+        self.two.enable(SETUP, f"{MEROS} join {self.token} {OPTIONS}")
+        self.three.enable(SETUP, f"{MEROS} join {self.token} {OPTIONS} --no-tasks")
+        for host in (self.two, self.three):
+            wait_until_ready(host)
+        self.laptop, self.folder = self.lan.add("laptop", 4), self.lan.folder / "site"
+        self.tokens = {}
+        for name in ("shop", "blog"):
+            meros(self.one, f"namespace create {name} {options}")
+            self.tokens[name] = meros(self.one, f"token create ci -n {name} --policy deployer").strip()
+        self.folder.mkdir()
+        self.authority = self.write("../certificates/ca.crt", self.one.run("cat /etc/meros/cluster/authority.pem"))
+        self.use(self.three)
+
+    def use(self, server):
+        options = f"--master https://{server.address}:{PORT} --authority {self.authority} --token-file - -n shop"
+        self.laptop.run(f"echo {self.tokens['shop']} | {MEROS} context set site {options}; {MEROS} context use site")
+
+    def write(self, name, text):
+        file = (self.folder / name).resolve()
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        return file
+
+    def member(self, line):
+        """Returns both streams, which a failure shows too."""
+        return self.laptop.run(f"cd {self.folder}; set -o pipefail; {{ {MEROS} {line}; }} 2>&1 | tee /dev/stderr")
+
+    def assert_member_is_refused(self, line, why):
+        self.assertRegex(self.member(f"{line} || echo code $?"), f"(?s){why}.*code [12]")
+
+    def assert_copies_are_equal(self, *hosts):
+        wait_for("equal copies", lambda: len({host.run(f"cd {BLOBS} && sha256sum * || :") for host in hosts}) == 1)
+
+
+class Registry(WithMember):
+    def ask(self, method, path, body=b"", team="shop", headers=None, host=None):
+        context = ssl.create_default_context(cafile=self.authority)
+        connection = http.client.HTTPSConnection((host or self.three).address, PORT, context=context, timeout=60)
+        credential = base64.b64encode(f"any:{self.tokens[team]}".encode()).decode() if team else None
+        connection.request(method, path, body, {**(headers or {}), **({"Authorization": f"Basic {credential}"} if team else {})})
+        answer = connection.getresponse()
+        content = answer.read()
+        connection.close()
+        return answer.status, content, answer.headers
+
+    def upload(self, content, team="shop"):
+        return self.ask("POST", f"/v2/images/{team}/any/blobs/uploads/?digest={digest_of(content)}", content, team)[:2]
+
+    @unittest.skipUnless(shutil.which("skopeo"), "needs skopeo")
+    def test_pushed_images_are_pinned_kept_apart_repaired_and_collected(self):
+        with self.logs_on_failure():
+            self.set_up_team("--limit image-bytes:100m")
+            self.push_and_pull_with_skopeo()
+            self.keep_namespaces_apart()
+            self.pin_and_roll_back()
+            self.resume_verify_and_refuse_uploads()
+            self.repair_damage()
+            self.report_and_mend_a_loss()
+            self.collect()
+
+    def push_and_pull_with_skopeo(self):
+        self.assertEqual(self.ask("GET", "/v2/", team=None)[0], 401)
+        options = f"--cert-dir {self.authority.parent} --authfile {self.folder}/auth.json"
+        registry = f"{self.three.address}:{PORT}"
+        shell(f"echo {self.tokens['shop']} | skopeo login {options} -u any --password-stdin {registry}")
+        copy = f"skopeo copy --insecure-policy --quiet --authfile {self.folder}/auth.json"
+        shell(f"{copy} --dest-cert-dir {self.authority.parent} docker-archive:{IMAGES}/nginx.tar docker://{registry}/images/shop/web:1")
+        shell(f"{copy} --src-cert-dir {self.authority.parent} docker://{registry}/images/shop/web:1 oci:{self.folder}/layout:1")
+        self.assertIn("sent 0 of 1 layers", self.member("image push layout web:2"))
+        self.assertEqual(json.loads(shell(f"skopeo list-tags {options} docker://{registry}/images/shop/web"))["Tags"], ["1", "2"])
+        self.assertEqual(self.member("images -q").split(), ["meros.internal/shop/web:1", "meros.internal/shop/web:2"])
+        self.shown = json.loads(self.member("image show web:1"))
+        self.assertEqual(self.shown["config"]["config"]["StopSignal"], "SIGQUIT")
+
+    def keep_namespaces_apart(self):
+        layer = self.shown["manifest"]["layers"][0]["digest"]
+        manifest = json.dumps(self.shown["manifest"]).encode()
+        for method, path, body, expected in (
+            ("GET", f"shop/web/blobs/{layer}", b"", 403),
+            ("GET", f"blog/web/blobs/{layer}", b"", 404),
+            ("GET", f"blog/web/manifests/{self.shown['digest']}", b"", 404),
+            ("POST", f"blog/web/blobs/uploads/?mount={layer}&from=images/shop/web", b"", 202),
+            ("PUT", "blog/web/manifests/1", manifest, 400),
+            ("PUT", "shop/web/manifests/1", manifest, 403),
+        ):
+            self.assertEqual(self.ask(method, f"/v2/images/{path}", body, "blog")[0], expected, path)
+        self.assertEqual(self.ask("GET", f"/blobs/{layer[7:]}", team="blog")[0], 403)
+        self.assertEqual(self.ask("PUT", f"/objects/blobs/{layer[7:]}?namespace=blog", b"{}", "blog")[0], 403)
+        for command in ("app run -n blog --name web", "job run -n blog --image"):
+            self.assert_refused(self.one, f"{command} meros.internal/shop/web:1", "blog has no right to the image")
+        self.assert_member_is_refused("app run meros.internal/shop/typo", "has no image typo:latest")
+
+    def builds(self):
+        """What the instances of the app run."""
+        has_nginx = "sh -c 'test -e /usr/sbin/nginx && echo nginx || echo busybox'"
+        return [self.member(f"exec {task} -- {has_nginx}").strip() for task in tasks(self.one, "shop/web")]
+
+    def pin_and_roll_back(self):
+        name = "meros.internal/shop/web:1"
+        self.member(f"app run --name web --monitor 0s --stop-grace-period 0s {name} sleep 99999")
+        self.member(f"image push {IMAGES}/busybox.tar web:1")
+        self.assertIn("busybox", self.member(f"job run --image {name} -- sh -c 'test -e /usr/sbin/nginx || echo busybox'"))
+        self.write("web.yaml", self.member("export"))
+        self.member("diff -f web.yaml")
+        self.member("app scale web=3 --monitor 0s")
+        self.assertEqual(self.builds(), ["nginx"] * 3)
+        self.member(f"app update web --image {name} --monitor 0s")
+        self.assertEqual(self.builds(), ["busybox"] * 3)
+        self.member("image remove web:1 web:2")
+        self.member("image prune --older-than 0s")
+        self.member("app rollback web --monitor 0s")
+        self.assertEqual(self.builds(), ["nginx"] * 3)
+
+    def resume_verify_and_refuse_uploads(self):
+        content = os.urandom(3 << 20)
+        location = self.ask("POST", "/v2/images/shop/any/blobs/uploads/")[2]["Location"]
+        self.assertEqual(self.ask("PATCH", location, content[:1000])[0], 202)
+        kill(self.three, "master")
+        self.assertEqual(wait_for("the upload", lambda: self.progress(location)), "0-999")
+        self.assertEqual(self.ask("PATCH", location, content[5:], headers={"Content-Range": "5-"})[0], 416)
+        eventually(self.laptop, f"{MEROS} images")
+        self.assertEqual(self.ask("PUT", f"{location}?digest={digest_of(content)}", content[1000:])[0], 201)
+        path = f"/v2/images/shop/other/blobs/{digest_of(content)}"
+        self.assertEqual(self.ask("GET", path, headers={"Range": "bytes=7-"}, host=self.one)[:2], (206, content[7:]))
+        self.assertEqual(self.ask("POST", f"/v2/images/shop/any/blobs/uploads/?digest={digest_of(b'a')}", b"b")[0], 400)
+        self.save_image("large.tar", os.urandom(101 << 20))
+        self.assert_member_is_refused("image push large.tar large", "limit image-bytes")
+        for host in (self.one, self.two):
+            host.run("fallocate -l $(($(df -B1 --output=avail /var/lib/meros | tail -1) - (40 << 20))) /var/lib/meros/full")
+        self.assertRegex(self.upload(b"new")[1], b"too few servers.*nearly full")
+        self.member("secret create still-works </etc/hostname")
+        for host in (self.one, self.two):
+            host.run("rm /var/lib/meros/full")
+        self.assertEqual(self.upload(b"new")[0], 201)
+
+    def progress(self, location):
+        try:
+            return self.ask("GET", location)[2]["Range"]
+        except OSError:
+            return None
+
+    def save_image(self, name, layer):
+        files = {
+            "layer": layer,
+            "config": json.dumps({"rootfs": {"diff_ids": [digest_of(layer)]}}).encode(),
+            "manifest.json": b'[{"Config": "config", "Layers": ["layer"]}]',
+        }
+        with tarfile.open(self.folder / name, "w") as archive:
+            for member, content in files.items():
+                (self.folder / member).write_bytes(content)
+                archive.add(self.folder / member, member)
+
+    def repair_damage(self):
+        layer = self.shown["manifest"]["layers"][0]["digest"]
+        self.assert_copies_are_equal(self.one, self.two, self.three)
+        self.two.run(f"printf damage | dd of={BLOBS}/{layer[7:]} bs=1 seek=100 conv=notrunc 2>&1")
+        with self.assertRaises((http.client.HTTPException, OSError)):
+            self.ask("GET", f"/v2/images/shop/web/blobs/{layer}", host=self.two)
+        self.assertEqual(digest_of(self.ask("GET", f"/v2/images/shop/web/blobs/{layer}", host=self.two)[1]), layer)
+
+    def report_and_mend_a_loss(self):
+        layer = os.urandom(20 << 20)
+        self.save_image("data.tar", layer)
+        self.member("image push data.tar data")
+        self.assert_copies_are_equal(self.one, self.two, self.three)
+        for host in (self.one, self.two, self.three):
+            host.run(f"rm {BLOBS}/{digest_of(layer)[7:]}")
+        self.assertRegex(self.member("status || :"), "shop/data:latest +image +lost")
+        self.assertIn("sent 1 of 1 layers", self.member("image push data.tar data"))
+        self.assertNotIn("shop/data", self.member("status || :"))
+
+    def collect(self):
+        self.member("app remove web --yes")
+        self.member("image remove data")
+        for job in self.member("job list -q").split():
+            self.member(f"job remove {job}")
+        self.assertIn("in 0 layers", self.member("image prune"))
+        self.member("image prune --older-than 0s")
+        for host in (self.one, self.two, self.three):
+            eventually(host, f"[ -z \"$(ls {BLOBS})\" ]")
+
+
+@unittest.skipUnless((IMAGES / "buildah.tar").exists() and shutil.which("skopeo"), "needs Buildah and skopeo")
+class Deploy(WithMember):
+    def test_a_project_is_deployed_changed_and_rolled_back_and_outlasts_the_server_that_took_it(self):
+        with self.logs_on_failure():
+            self.set_up_team()
+            self.serve_base_image()
+            self.refuse_what_cannot_work()
+            self.deploy_first()
+            visitors = Client(20, lambda _: self.page("greeting"))
+            self.addCleanup(visitors.stop)
+            self.change_and_roll_back()
+            self.lose_the_server()
+            visitors.stop()
+            self.assertEqual(visitors.failures(0), [])
+            self.deploy_a_dockerfile_alone()
+
+    def serve_base_image(self):
+        storage = {"filesystem": {"rootdirectory": str(self.lan.folder / "registry")}}
+        settings = {"version": 0.1, "storage": storage, "http": {"addr": f"{CLIENT}:5000"}}
+        file = self.write("../registry.yml", json.dumps(settings))
+        registry = subprocess.Popen(["docker-registry", "serve", file], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.addCleanup(registry.wait)
+        self.addCleanup(registry.kill)
+        target = f"docker://{CLIENT}:5000/busybox"
+        eventually(self.laptop, f"skopeo copy --insecure-policy --dest-tls-verify=false docker-archive:{IMAGES}/busybox.tar {target}")
+
+    def page(self, name):
+        request = urllib.request.Request(f"http://{self.one.address}/{name}", headers={"Host": "www.shop.test"})
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10) as answer:
+            return answer.read().decode().strip()
+
+    def deploy(self, options=""):
+        return self.member(f"deploy --monitor 0s --timeout 3m {options}")
+
+    def refuse_what_cannot_work(self):
+        files = {"compose.yaml": COMPOSE, "web/Dockerfile": DOCKERFILE, "web/index.html": "one", "key.txt": "planted"}
+        files |= {"web/.dockerignore": "*.env\n", "web/private.env": "x", "settings.txt": "blue", "static/a.css": "a"}
+        for name, text in files.items():
+            self.write(name, text)
+        meros(self.one, "image builder buildah")
+        meros(self.one, "domain grant shop.test shop")
+        self.assertRegex(self.deploy("--dry-run"), r"(?s)pgdata becomes the volume.*build meros.internal/shop/site-web.*/shop/site/db")
+        self.assert_member_is_refused("deploy", "privilege build.*--allow build")
+        meros(self.one, "namespace update shop --allow build")
+        self.assert_member_is_refused("build web -t web --secret id=key,src=key.txt", "RUN false.*has failed")
+        left = [self.member(f"{noun} list -q") for noun in ("app", "job", "secret", "image")]
+        self.assertEqual(left, [""] * 4)
+        self.write("socket.yaml", "services: {proxy: {image: nginx, volumes: ['/var/run/docker.sock:/docker.sock']}}")
+        self.assert_member_is_refused("deploy -f socket.yaml --dry-run", "no agent has a Docker daemon")
+
+    def deploy_first(self):
+        self.assertRegex(self.deploy("--domain www.shop.test"), "/shop/site/web is at https?://www.shop.test")
+        self.assertEqual([self.page(it) for it in ("", "greeting", "settings.txt", "static/a.css")], ["one", "hello", "blue", "a"])
+        inside = "sh -c 'ls /tmp/checked; ls -A /www; ls /run/secrets; echo x >/www/static/new && echo written'"
+        found = set(self.member(f"compose exec -T web {inside}").split())
+        self.assertEqual(found & {"/tmp/checked", "private.env", "key", "written"}, {"/tmp/checked", "written"})
+        create = "PGPASSWORD=secret psql -U postgres -h 127.0.0.1 -c 'create table orders as select 7'"
+        eventually(self.one, f'{MEROS} exec shop/site/db -- sh -c "{create}"')
+        self.slow_step = self.page("slow-step")
+
+    def change_and_roll_back(self):
+        before = tasks(self.one, "shop/site/web"), tasks(self.one, "shop/site/db")
+        self.laptop.run(f"touch {self.folder}/web/* {self.folder}/settings.txt")
+        self.write("pgdata/notes.txt", "this doesn't make it a folder that is sent")
+        self.assertNotIn("building", self.deploy())
+        self.member("compose up --monitor 0s")
+        self.assertEqual((tasks(self.one, "shop/site/web"), tasks(self.one, "shop/site/db")), before)
+        self.write("web/index.html", "two")
+        self.write("settings.txt", "green")
+        self.deploy()
+        self.assertEqual([self.page(it) for it in ("", "settings.txt", "slow-step")], ["two", "green", self.slow_step])
+        self.assertEqual(self.member("compose run --rm --no-deps web cat /www/index.html /www/settings.txt </dev/null")[-8:], "twogreen")
+        self.member("image prune --older-than 0s")
+        self.member("app rollback site/web --monitor 0s")
+        self.assertEqual([self.page(it) for it in ("", "settings.txt")], ["one", "blue"])
+        self.assertEqual(tasks(self.one, "shop/site/db"), before[1])
+
+    def lose_the_server(self):
+        self.write("web/index.html", "three")
+        self.member("compose build")
+        self.three.reimage()
+        self.use(self.one)
+        self.assertNotIn("building", self.deploy())
+        self.assertEqual(self.page(""), "three")
+        wait_until_ready(self.three)
+        self.assert_copies_are_equal(self.one, self.two, self.three)
+        self.assertIn("7", self.member("compose exec -T db psql -U postgres -c 'select * from orders'"))
+
+    def deploy_a_dockerfile_alone(self):
+        self.write("api/Dockerfile", f"FROM {CLIENT}:5000/busybox\r\nCOPY start /\r\nEXPOSE 8000\r\nCMD sh /start\r\n")
+        self.write("api/start", "echo $WORD one >/tmp/index.html; exec httpd -f -p 8000 -h /tmp")
+        address = re.search("/shop/api is at (.*)", self.deploy("api -- --env WORD=kept --stop-grace-period 0s"))[1]
+        self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept one\n")
+        self.write("api/start", "echo the port is taken; exit 3")
+        self.assert_member_is_refused("deploy api", "the port is taken")
+        self.write("api/start", "echo $WORD two >/tmp/index.html; exec httpd -f -p 8000 -h /tmp")
+        address = re.search("/shop/api is at (.*)", self.deploy("api"))[1]
+        self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept two\n")
