@@ -18,6 +18,7 @@ pub struct Selection {
     base: PathBuf,
     rules: Vec<Rule>,
     reads_gitignore: bool,
+    keeps_files: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -30,7 +31,12 @@ struct Rule {
 impl Selection {
     /// Everything at or below `base`.
     pub fn all(base: &Path) -> Self {
-        Self { base: base.to_owned(), rules: Vec::new(), reads_gitignore: false }
+        Self {
+            base: base.to_owned(),
+            rules: Vec::new(),
+            reads_gitignore: false,
+            keeps_files: false,
+        }
     }
 
     /// What Git would take of `base`, by the `.gitignore` files there and below.
@@ -38,6 +44,12 @@ impl Selection {
         let mut selection = Self { reads_gitignore: true, ..Self::all(base) };
         selection.add("**/.git", false, false).expect("it is a valid pattern");
         selection
+    }
+
+    /// Leaves out only whole folders.
+    #[must_use]
+    pub fn keeping_files(self) -> Self {
+        Self { keeps_files: true, ..self }
     }
 
     /// Adds the lines of a `.dockerignore`.
@@ -91,7 +103,7 @@ impl Selection {
         entries.sort_by_key(fs::DirEntry::file_name);
         for entry in entries {
             let (path, is_folder) = (entry.path(), entry.file_type().map_err(failed)?.is_dir());
-            let is_ignored = self.ignores(&path, is_folder);
+            let is_ignored = (is_folder || !self.keeps_files) && self.ignores(&path, is_folder);
             if is_ignored && !(is_folder && self.may_except_below(&path)) {
                 continue;
             }

@@ -105,7 +105,10 @@ impl Folder<'_> {
         all[&name] = choice.name().into();
         service.label(COMPOSE_FOLDERS, &all.to_string());
         match choice {
-            Choice::Send => self.send(service)?,
+            Choice::Send => {
+                self.warn_if_shared(service);
+                self.send(service)?;
+            }
             Choice::Volume => self.check_nesting(service.project)?,
             Choice::Host => {}
         }
@@ -125,12 +128,7 @@ impl Folder<'_> {
     fn guess(&self, service: &Service<'_>) -> Checked<(Choice, String)> {
         let (project, path) = (service.project, self.path);
         let uses = Vec::from_iter(binds(project).filter(|it| it.path == path));
-        let writers = || {
-            uses.iter().filter(|it| {
-                !it.is_read_only
-                    && !SETTINGS.iter().any(|top| Path::new(it.target).starts_with(top))
-            })
-        };
+        let writers = || uses.iter().filter(|it| !it.is_read_only && !is_for_settings(it.target));
         let is_sqlite = |file: &Path| {
             file.extension().is_some_and(|it| SQLITE_ENDINGS.iter().any(|ending| it == *ending))
         };
@@ -189,6 +187,19 @@ impl Folder<'_> {
         }
     }
 
+    fn warn_if_shared(&self, service: &mut Service<'_>) {
+        let may_be_written =
+            !self.is_read_only && !is_for_settings(self.target) && self.path.is_dir();
+        let other =
+            binds(service.project).find(|it| it.path == self.path && it.service != service.name);
+        if let Some(Bind { service: other, .. }) = other.filter(|_| may_be_written) {
+            let why = format_args!(
+                "each task has its own copy, so {other} won't see what is written here; add :ro, or use a named volume"
+            );
+            service.report.warn(self.node, why);
+        }
+    }
+
     fn send(&self, service: &mut Service<'_>) -> Checked {
         let (path, is_writable) = (self.path, !self.is_read_only);
         if !path.exists() {
@@ -199,16 +210,9 @@ impl Folder<'_> {
         let index = known.unwrap_or(uploads.len());
         let placeholder = format!("sha256:{index:064}");
         if known.is_none() {
-            // What is mounted to be read is meant, also if it is the ignored result of a build.
-            let of_git = Selection::of_git(base_of(service.project, path));
-            let is_all_ignored = || {
-                of_git.clone().list(path).is_ok_and(|it| it.iter().all(|file| is_placeholder(file)))
-            };
-            let selection =
-                if path.is_dir() && is_all_ignored() { Selection::all(path) } else { of_git };
             uploads.push(Upload {
                 path: path.to_owned(),
-                selection,
+                selection: self.selection(service.project),
                 is_writable,
                 placeholder: placeholder.clone(),
             });
@@ -223,6 +227,21 @@ impl Folder<'_> {
         });
         service.label(FILES, &json!(all).to_string());
         Ok(())
+    }
+
+    /// Git ignores local settings and keys, which are meant, and folders such as `node_modules`, which aren't.
+    fn selection(&self, project: &Project) -> Selection {
+        let (path, of_git) = (self.path, Selection::of_git(base_of(project, self.path)));
+        let is_only_read = self.is_read_only || is_for_settings(self.target);
+        let is_all_ignored =
+            || of_git.clone().list(path).is_ok_and(|it| it.iter().all(|file| is_placeholder(file)));
+        match !project.directory.starts_with(path)
+            && path.is_dir()
+            && (is_only_read || is_all_ignored())
+        {
+            true => Selection::all(path),
+            false => of_git.keeping_files(),
+        }
     }
 
     /// Under Docker, the outer mount would show what is written to the inner one.
@@ -332,6 +351,10 @@ fn content(project: &Project, path: &Path) -> Result<Vec<PathBuf>, String> {
         all.clear();
     }
     Ok(all)
+}
+
+fn is_for_settings(target: &str) -> bool {
+    SETTINGS.iter().any(|top| Path::new(target).starts_with(top))
 }
 
 fn is_placeholder(file: &Path) -> bool {

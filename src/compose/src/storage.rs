@@ -17,6 +17,10 @@ use crate::project::Project;
 use crate::report::Checked;
 use crate::service::{Service, definition};
 
+/// Each host has its own, with no data of a service.
+const SYSTEM_FOLDERS: [&str; 8] =
+    ["/dev", "/proc", "/sys", "/run", "/var/run", "/lib", "/etc/localtime", "/etc/timezone"];
+
 /// The key of a top-level volume that makes it a persistent volume of Marathon.
 pub(crate) const SIZE: &str = "x-meros-size";
 
@@ -233,7 +237,15 @@ fn bind(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     let Mount { node, source, target, is_read_only, .. } = *mount;
     let path = &node.resolve(source);
     match (source.starts_with('/'), service.deployed.sends_folders) {
-        (true, _) => service.check_host_path(node, path)?,
+        (true, sends_folders) => {
+            service.check_host_path(node, path)?;
+            let is_of_system = SYSTEM_FOLDERS.iter().any(|top| path.starts_with(top));
+            if sends_folders && !is_read_only && !is_of_system {
+                let why = "is a path of the host where a task runs, so one that moves loses what it has written; \
+                           a relative path or a named volume keeps it";
+                service.report.warn(node, format_args!("{source} {why}"));
+            }
+        }
         (false, true) => match (Folder { node, path, target, is_read_only }).choose(service)? {
             folders::Choice::Send => return Ok(()),
             folders::Choice::Volume => return volume_for_folder(service, mount, path),

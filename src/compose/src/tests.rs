@@ -2,6 +2,7 @@
 
 mod defaults;
 mod files;
+mod folders;
 mod jobs;
 mod mapping;
 mod networks;
