@@ -287,14 +287,19 @@ class Deploy(WithMember):
     def refuse_what_cannot_work(self):
         files = {"compose.yaml": COMPOSE, "web/Dockerfile": DOCKERFILE, "web/index.html": "one", "key.txt": "planted"}
         files |= {"web/.dockerignore": "*.env\n", "web/private.env": "x", "settings.txt": "blue", "static/a.css": "a"}
+        files |= {".gitignore": "*.local\nmodules\n", "static/key.local": "k", "static/modules/b.css": "b"}
         for name, text in files.items():
             self.write(name, text)
         meros(self.one, "image builder buildah")
         meros(self.one, "domain grant shop.test shop")
         self.assertRegex(self.deploy("--dry-run"), r"(?s)pgdata becomes the volume.*build meros.internal/shop/site-web.*/shop/site/db")
         self.assert_member_is_refused("deploy", "privilege build.*--allow build")
+        self.assert_member_is_refused("deploy web --dry-run", "privilege build")
         meros(self.one, "namespace update shop --allow build")
         self.assert_member_is_refused("build web -t web --secret id=key,src=key.txt", "RUN false.*has failed")
+        self.write("slow/Dockerfile", "FROM busybox\nRUN echo has-$((1 + 1))-begun; sleep 999")
+        build = f"cd {self.folder}; {MEROS} build slow --secret id=key,src=key.txt >slow.log 2>&1 &"
+        self.laptop.run(f"{build} until grep -q has-2-begun slow.log; do kill -0 $!; sleep 0.2; done; kill $!; wait $! || [ $? = 143 ]")
         left = [self.member(f"{noun} list -q") for noun in ("app", "job", "secret", "image")]
         self.assertEqual(left, [""] * 4)
         self.write("socket.yaml", "services: {proxy: {image: nginx, volumes: ['/var/run/docker.sock:/docker.sock']}}")
@@ -303,6 +308,7 @@ class Deploy(WithMember):
     def deploy_first(self):
         self.assertRegex(self.deploy("--domain www.shop.test"), "/shop/site/web is at https?://www.shop.test")
         self.assertEqual([self.page(it) for it in ("", "greeting", "settings.txt", "static/a.css")], ["one", "hello", "blue", "a"])
+        self.assertEqual(self.member("compose exec -T web ls /www/static").split(), ["a.css", "key.local"])
         inside = "sh -c 'ls /tmp/checked; ls -A /www; ls /run/secrets; echo x >/www/static/new && echo written'"
         found = set(self.member(f"compose exec -T web {inside}").split())
         self.assertEqual(found & {"/tmp/checked", "private.env", "key", "written"}, {"/tmp/checked", "written"})
@@ -347,4 +353,7 @@ class Deploy(WithMember):
         self.assert_member_is_refused("deploy api", "the port is taken")
         self.write("api/start", "echo $WORD two >/tmp/index.html; exec httpd -f -p 8000 -h /tmp")
         address = re.search("/shop/api is at (.*)", self.deploy("api"))[1]
+        self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept two\n")
+        self.write("api/Dockerfile", f"FROM {CLIENT}:5000/busybox\nEXPOSE 7000\nCMD httpd -f -p 7000")
+        self.assert_member_is_refused("deploy api", "port 8000, which the image no longer exposes")
         self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept two\n")

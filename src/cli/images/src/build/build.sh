@@ -10,6 +10,7 @@ exec >&2
 cd "$MESOS_SANDBOX"
 mkdir image
 layout=$PWD/layout
+[ -w "${HOME:-}" ] || export HOME="$PWD"
 
 use_cache() {
     mkdir -p "$CACHE/tmp" /etc/containers/registries.conf.d

@@ -78,7 +78,7 @@ impl Context {
             Some(line) => Err(Failure::new(format!(
                 "a build can't pull from the cluster's own registry: {line}"
             ))
-            .hint("make that image a stage of this Dockerfile, or build with --local")),
+            .hint("make that image a stage of this Dockerfile, or name it as SERVER:5050/images/NAMESPACE/NAME and build with --local")),
             None => Ok(()),
         }
     }

@@ -25,6 +25,7 @@ use meros_volumes::{DRIVER, SentFiles};
 use serde_json::{Value, json};
 
 use super::Build;
+use super::interruption::unless_ended;
 use super::secrets::StoredSecrets;
 use crate::registry::repeated;
 
@@ -40,25 +41,43 @@ const TIME_LIMIT: Duration = Duration::from_hours(2);
 const KEPT: Duration = Duration::from_mins(10);
 const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 
+/// One that the batch framework would accept.
+pub(super) struct Job {
+    id: String,
+    definition: Value,
+    secrets: StoredSecrets,
+}
+
+impl Job {
+    /// Changes nothing in the cluster.
+    pub(super) async fn checked(
+        build: &Build<'_>,
+        cluster: &Cluster,
+        batch: &Api,
+    ) -> Result<Self, Failure> {
+        build.context.check_base_images()?;
+        let name = format!("build-{:.30}-{}", image_name(&build.tag.name), job::run::new_suffix());
+        let id = match build.tag.namespace.as_str() {
+            DEFAULT_NAMESPACE => name.clone(),
+            namespace => job_id_in(namespace, &name),
+        };
+        let secrets = StoredSecrets::of(build, cluster, &name)?;
+        let mut definition = definition(build, cluster).await?;
+        secrets.add_to(&mut definition["task"])?;
+        let checked =
+            batch.call(Method::POST, "/v1/batch/preview", Some(&with_id(&definition, &id))).await;
+        checked.map_err(|failure| explain_refusal(failure, &build.tag.namespace))?;
+        Ok(Self { id, definition, secrets })
+    }
+}
+
 /// Returns the image's digest.
 pub(super) async fn build(
     build: &Build<'_>,
     cluster: &Cluster,
     batch: &Api,
 ) -> Result<String, Failure> {
-    build.context.check_base_images()?;
-    let name = format!("build-{:.30}-{}", image_name(&build.tag.name), job::run::new_suffix());
-    let id = match build.tag.namespace.as_str() {
-        DEFAULT_NAMESPACE => name.clone(),
-        namespace => job_id_in(namespace, &name),
-    };
-    let secrets = StoredSecrets::of(build, cluster, &name)?;
-    let mut definition = definition(build, cluster).await?;
-    secrets.add_to(&mut definition["task"])?;
-    // Before anything is sent.
-    let checked =
-        batch.call(Method::POST, "/v1/batch/preview", Some(&with_id(&definition, &id))).await;
-    checked.map_err(|failure| explain_refusal(failure, &build.tag.namespace))?;
+    let Job { id, definition, secrets } = Job::checked(build, cluster, batch).await?;
     build.registry.send(&build.context.part).await?;
     let built = async {
         secrets.store().await?;
@@ -68,7 +87,7 @@ pub(super) async fn build(
         ran.map_err(|failure| failure.about(&format!("the build of {} has failed", build.tag)))?;
         take_result(build, cluster, batch, &id).await
     };
-    let built = built.await;
+    let built = unless_ended(built).await;
     // It goes by itself if this fails.
     let _ = batch.call(Method::DELETE, &format!("{}?force=true", job_path(&id)), None).await;
     secrets.remove().await;
@@ -142,8 +161,9 @@ fn with_id(definition: &Value, id: &str) -> Value {
 }
 
 fn explain_refusal(failure: Failure, namespace: &str) -> Failure {
+    let privilege = if failure.what().contains("privilege host") { "host" } else { "build" };
     failure.about("the build is refused").or_hint(format!(
-        "an admin allows builds with `meros namespace update {namespace} --allow build`; --local builds on this machine"
+        "an admin allows it with `meros namespace update {namespace} --allow {privilege}`; --local builds on this machine"
     ))
 }
 

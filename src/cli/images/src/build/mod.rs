@@ -9,6 +9,7 @@
 
 mod command;
 mod context;
+mod interruption;
 mod job;
 mod local;
 mod secrets;
@@ -97,6 +98,14 @@ impl<'a> Build<'a> {
         self.unchanged.as_deref()
     }
 
+    /// Fails if the cluster would refuse the build.
+    pub async fn check(&self, cluster: &Cluster, batch: &Api) -> Result<(), Failure> {
+        match self.unchanged.is_some() || self.options.local {
+            true => Ok(()),
+            false => Box::pin(job::Job::checked(self, cluster, batch)).await.map(drop),
+        }
+    }
+
     /// Builds it if that is needed, and returns its digest.
     pub async fn finish(&self, cluster: &Cluster, batch: &Api) -> Result<String, Failure> {
         if let Some(digest) = &self.unchanged {
@@ -109,9 +118,10 @@ impl<'a> Build<'a> {
         }
     }
 
-    /// The TCP ports that the tag's image exposes, the lowest first.
-    pub async fn exposed_ports(&self) -> Result<Vec<u16>, Failure> {
-        let Some((_, manifest)) = self.registry.manifest(&self.tag).await? else {
+    /// The TCP ports that the build `digest` of the image exposes, the lowest first.
+    pub async fn exposed_ports(&self, digest: &str) -> Result<Vec<u16>, Failure> {
+        let pinned = Tag { tag: digest.to_owned(), ..self.tag.clone() };
+        let Some((_, manifest)) = self.registry.manifest(&pinned).await? else {
             return Ok(Vec::new());
         };
         let config = self.registry.config(&manifest).await?;

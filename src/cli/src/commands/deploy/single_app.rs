@@ -36,14 +36,19 @@ pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
     from_options::check(action, &flags.app_options)?;
     let build = Build::prepare(cluster, tag, &recipe, &flags.options).await?;
     if flags.dry_run {
+        build.check(cluster, &flags.batch.api()).await?;
         build.unchanged().is_none().then(|| outln!("build {}", build.tag));
         outln!("{} {id}", if existing.is_some() { "update" } else { "create" });
         return Ok(id);
     }
     let digest = build.finish(cluster, &flags.batch.api()).await?;
-    let has_ports =
-        existing.is_some_and(|app| items(&app["container"]["portMappings"]).next().is_some());
-    let exposed = if has_ports { Vec::new() } else { build.exposed_ports().await? };
+    let (app, exposed) = (existing.unwrap_or_default(), build.exposed_ports(&digest).await?);
+    let has_ports = items(&app["container"]["portMappings"]).next().is_some();
+    if let Some((_, before)) = text(&app["labels"][IMAGE]).split_once('@')
+        && !names_ports(&flags)
+    {
+        check_ports(&app, &build.exposed_ports(before).await?, &exposed)?;
+    }
     let mut options = port_options(&flags, action, &exposed, has_ports)?;
     options.extend(flags.domain_rm.iter().map(|name| format!("--domain-rm={name}")));
     options.push(format!("--label={IMAGE}={}@{digest}", build.tag));
@@ -66,6 +71,28 @@ async fn existing_app(marathon: &str, id: &str) -> Result<Option<Value>, Failure
     }
 }
 
+/// Refuses to replace a version that answers with one that listens elsewhere.
+fn check_ports(app: &Value, exposed_before: &[u16], exposed: &[u16]) -> Result<(), Failure> {
+    let is_used =
+        |port: u16| items(&app["container"]["portMappings"]).any(|it| it["containerPort"] == port);
+    let gone = exposed_before.iter().find(|it| is_used(**it) && !exposed.contains(it));
+    match (gone, exposed.first()) {
+        (Some(old), Some(new)) => Err(Failure::new(format!("the app is reached at port {old}, which the image no longer exposes"))
+            .hint(format!("name the new port, with `--domain NAME:{new}` or `-- --publish-add mode=host,target={new}`"))),
+        _ => Ok(()),
+    }
+}
+
+fn names_ports(flags: &Flags) -> bool {
+    flags.domain.iter().any(|it| domain(it).is_ok_and(|it| it.has_port()))
+        || chooses_ports(&flags.app_options)
+}
+
+fn chooses_ports(options: &[String]) -> bool {
+    let starts = ["-p", "--publish", "--domain", "--network"];
+    options.iter().any(|word| starts.iter().any(|it| word.starts_with(it)))
+}
+
 /// Domains lead to the image's port. Without any, a new app gets a port of each instance's host.
 fn port_options(
     flags: &Flags,
@@ -74,10 +101,7 @@ fn port_options(
     has_ports: bool,
 ) -> Result<Vec<String>, Failure> {
     let port = WEB_PORTS.iter().find(|it| exposed.contains(it)).or(exposed.first());
-    let is_port_option = |word: &String| {
-        ["-p", "--publish", "--domain", "--network"].iter().any(|it| word.starts_with(it))
-    };
-    let is_chosen = has_ports || flags.app_options.iter().any(is_port_option);
+    let is_chosen = has_ports || chooses_ports(&flags.app_options);
     if flags.domain.is_empty() {
         let port = port.filter(|_| action == Action::Create && !is_chosen);
         return Ok(Vec::from_iter(port.map(|port| format!("--publish=mode=host,target={port}"))));
