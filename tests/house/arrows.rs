@@ -435,6 +435,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "meros-access",
             "meros-api",
+            "meros-namespaces",
             "meros-objects",
             "meros-proto",
             "meros-runtime",

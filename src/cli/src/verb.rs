@@ -10,8 +10,8 @@ use meros_cli_objects::{
     alert, auth, backup, namespace, network, quota, secret, services, token, volume,
 };
 use meros_cli_shared::arguments::{api_in, argument};
+use meros_cli_shared::cluster::namespace::{OPTION, choose, require};
 use meros_cli_shared::failure::{Failure, carry_out};
-use meros_cli_shared::namespace::{OPTION, choose, require};
 use meros_cli_shared::output::watch;
 use meros_cli_tasks::{container, cp, exec, job, logs, port_forward, priorities, task, top};
 

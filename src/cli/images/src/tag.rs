@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_proto::image_name::{CLUSTER_REGISTRY, ImageName};
 
 /// It is shown as apps name it: `meros.internal/NAMESPACE/NAME:TAG`.

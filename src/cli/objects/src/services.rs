@@ -1,9 +1,9 @@
 //! `meros service`: the virtual addresses, published ports and service ports, with their tasks.
 
 use meros_cli_shared::client::api::{Api, TASK_RIGHTS};
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::services::{Services, address, limited_to, list, owners, problem};
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;

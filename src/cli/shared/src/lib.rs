@@ -12,6 +12,5 @@ pub mod cluster;
 pub mod documents;
 pub mod failure;
 pub mod json_text;
-pub mod namespace;
 pub mod objects;
 pub mod registry_auth;

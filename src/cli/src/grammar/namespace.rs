@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::{Arg, Command};
-use meros_cli_shared::namespace::OPTION;
+use meros_cli_shared::cluster::namespace::OPTION;
 
 use super::{skip_options, word};
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use meros_cli_shared::cluster::app_ids::{absolute_id, path_in};
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::documents::{self, Source};
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use serde_json::{Map, Value, json};
 
 /// Keys that only jobs have, also those of Chronos and Metronome.

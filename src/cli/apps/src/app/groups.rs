@@ -3,8 +3,8 @@
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::found::{Found, Scope};
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_sdk::http::Method;
 use serde_json::json;

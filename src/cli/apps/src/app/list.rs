@@ -5,9 +5,9 @@ use std::io::IsTerminal as _;
 
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::found::Scope;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::statuses::{Kind, STATES, Status};
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::{age_of, number};

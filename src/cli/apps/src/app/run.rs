@@ -2,8 +2,8 @@
 
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::joining;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::objects::Objects;
 use meros_draft::Draft;
 use meros_draft::json::items;

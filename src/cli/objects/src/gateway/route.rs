@@ -2,9 +2,9 @@
 
 use meros_api::gateways::{BackendView, RouteView, View};
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::routes::{Routes, urls_of};
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::objects::{Place, namespace_of};
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;

@@ -3,8 +3,8 @@
 use meros_api::networks::{Detour, Explanation, Networks, Party};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::session::encoded;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::terminal::escape;
 use meros_sdk::http::StatusCode;

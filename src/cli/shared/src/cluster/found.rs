@@ -9,11 +9,11 @@ use crate::cluster::app_ids::path_in;
 use crate::cluster::apps::{AppState, pod_as_app};
 use crate::cluster::deployment::{RUNNING, affected};
 use crate::cluster::names;
+use crate::cluster::namespace;
 use crate::cluster::statuses::{Kind, Status};
 use crate::cluster::target::dns_name;
 use crate::cluster::tasks::in_task_id;
 use crate::failure::Failure;
-use crate::namespace;
 use crate::output::confirmation::Confirmation;
 use crate::output::terminal::escape;
 

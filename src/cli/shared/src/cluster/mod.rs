@@ -14,6 +14,7 @@ pub mod frameworks;
 pub mod joining;
 pub mod members;
 pub mod names;
+pub mod namespace;
 pub mod pulls;
 pub mod quotas;
 pub mod reservations;

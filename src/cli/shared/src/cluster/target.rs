@@ -10,8 +10,8 @@ use super::frameworks;
 use super::names::GENERATED_PART_MIN;
 use super::tasks::{Task, app_of, id_matches, in_task_id, is_named, job_of, short_id};
 use crate::client::api::Api;
+use crate::cluster::namespace;
 use crate::failure::Failure;
-use crate::namespace;
 
 /// What a name stands for. Apps, pods and groups have absolute ids.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -73,7 +73,7 @@ impl Task {
 
     /// Whether it is in the namespace to which lists are limited.
     pub fn is_listed(&self) -> bool {
-        crate::namespace::lists_objects_of(self.role.split('/').next().unwrap_or_default())
+        crate::cluster::namespace::lists_objects_of(self.role.split('/').next().unwrap_or_default())
     }
 
     pub fn has_ended(&self) -> bool {

@@ -6,8 +6,8 @@ use meros_api::previews;
 use meros_cli_apps::app::change::Change;
 use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_compose::{Deployed, Fabric, Project, ProjectFlags, Report, Selection, Sources, Stack};
 use serde_json::Value;
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use meros_cli_apps::app::change::Change;
 use meros_cli_images::build::Options;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_compose::{Deployed, Project, ProjectFlags, Selection, Sources, Stack};
 
 use super::changes::ChangeFlags;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::statuses::{Kind, Status};
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::table::Table;
 use meros_draft::json::text;

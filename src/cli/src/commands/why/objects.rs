@@ -3,7 +3,7 @@
 use meros_cli_objects::{namespace, quota};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::namespace::chosen;
+use meros_cli_shared::cluster::namespace::chosen;
 use meros_cli_shared::objects::{Objects, cell};
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::format::Format;

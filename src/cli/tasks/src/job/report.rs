@@ -3,8 +3,8 @@
 use meros_api::jobs::{JobStatus, Run, Runs};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::demand::Demands;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::listing::Quiet;
 use meros_cli_shared::output::table::Table;

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::documents::{self, File, Source};
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::namespace;
 use meros_sdk::http::Method;
 use serde_json::Value;
 
