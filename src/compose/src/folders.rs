@@ -4,7 +4,6 @@
 //! excludes, are sent. Missing, empty and ignored folders become volumes, and so does the data of a database. A choice
 //! is stored in a label and stays, so that a file that appears in `./data` never detaches a database from its volume.
 
-use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use meros_archive::Selection;
@@ -15,10 +14,12 @@ use meros_volumes::{SentFiles, database_with_files, expected_database};
 use serde_json::{Value, json};
 
 use crate::files::read_text;
+use crate::folder_choice::Choice;
 use crate::node::{Node, normalised};
 use crate::project::Project;
 use crate::report::Checked;
 use crate::service::Service;
+use crate::sources::Upload;
 use crate::storage::source_of;
 
 /// The top-level key that overrides choices.
@@ -29,54 +30,12 @@ const SQLITE_ENDINGS: [&str; 3] = ["sqlite", "sqlite3", "db"];
 /// Images only read what is mounted there.
 const SETTINGS: [&str; 2] = ["/etc", "/docker-entrypoint-initdb.d"];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Choice {
-    Send,
-    Volume,
-    /// The agent's own path, as under Docker.
-    Host,
-}
-
-/// A file or folder that is sent.
-#[derive(Debug, Clone)]
-pub struct Upload {
-    pub path: PathBuf,
-    pub selection: Selection,
-    pub is_writable: bool,
-    /// Stands for its digest in the definitions.
-    pub placeholder: String,
-}
-
 /// A mount of a service whose source is in the project.
 pub(crate) struct Folder<'a> {
     pub(crate) node: &'a Node,
     pub(crate) path: &'a Path,
     pub(crate) target: &'a str,
     pub(crate) is_read_only: bool,
-}
-
-impl Choice {
-    const ALL: [(&str, Self); 3] =
-        [("send", Self::Send), ("volume", Self::Volume), ("host", Self::Host)];
-
-    fn parse(word: &str) -> Result<Self, String> {
-        let found = Self::ALL.iter().find(|it| it.0 == word);
-        found.map(|it| it.1).ok_or_else(|| format!("{word:?} is none of send, volume and host"))
-    }
-
-    fn name(self) -> &'static str {
-        Self::ALL.iter().find(|it| it.1 == self).map_or("", |it| it.0)
-    }
-
-    /// Those in the label of an app or job, by the folders' names.
-    pub(crate) fn stored_in(member: &Value) -> Vec<(String, Self)> {
-        let stored: BTreeMap<String, String> =
-            serde_json::from_str(text(&member["labels"][COMPOSE_FOLDERS])).unwrap_or_default();
-        stored
-            .into_iter()
-            .filter_map(|(name, word)| Some((name, Self::parse(&word).ok()?)))
-            .collect()
-    }
 }
 
 impl Folder<'_> {

@@ -1,15 +1,12 @@
 //! What has to reach the cluster before a project's definitions are complete: images and files.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
+use meros_archive::Selection;
 use meros_draft::builds::Recipe;
-use meros_draft::json::text;
-use meros_proto::labels::{FILES, IMAGE};
 
-use crate::folders::Upload;
-use crate::stack::Stack;
-
-/// Those of a [`Stack`].
+/// Those of a [`Stack`](crate::Stack).
 #[derive(Debug, Default)]
 pub struct LocalSources {
     /// By the names of their images.
@@ -19,34 +16,12 @@ pub struct LocalSources {
     pub choices: BTreeMap<String, String>,
 }
 
-impl Stack {
-    /// Has all services with `image` run the build `digest`.
-    pub fn pin(&mut self, image: &str, digest: &str) {
-        let pinned = format!("{image}@{digest}");
-        for app in self.apps.iter_mut().filter(|it| it.get("container")["docker"]["image"] == image)
-        {
-            let place = app.option("/labels").unwrap_or_default();
-            app.set_label(IMAGE, Some(&pinned), &place);
-        }
-        for job in &mut self.jobs {
-            let own = &mut job.definition["task"]["docker"]["image"];
-            if text(own).split('@').next() == Some(image) {
-                *own = pinned.clone().into();
-            }
-        }
-    }
-
-    /// Puts the digest of an [`Upload`] in the place of its placeholder.
-    pub fn fill_in(&mut self, placeholder: &str, digest: &str) {
-        for app in self.apps.iter_mut().filter(|it| it.get("labels")[FILES].is_string()) {
-            let (label, place) = (
-                text(&app.get("labels")[FILES]).replace(placeholder, digest),
-                app.option("/labels"),
-            );
-            app.set_label(FILES, Some(&label), &place.unwrap_or_default());
-        }
-        for label in self.jobs.iter_mut().filter_map(|it| it.definition["labels"].get_mut(FILES)) {
-            *label = text(label).replace(placeholder, digest).into();
-        }
-    }
+/// A file or folder that is sent.
+#[derive(Debug, Clone)]
+pub struct Upload {
+    pub path: PathBuf,
+    pub selection: Selection,
+    pub is_writable: bool,
+    /// Stands for its digest in the definitions.
+    pub placeholder: String,
 }

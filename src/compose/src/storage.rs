@@ -9,6 +9,7 @@ use meros_proto::placeholders;
 use serde_json::json;
 
 use crate::defaults::{Defaults, KEPT};
+use crate::folder_choice;
 use crate::folders::{self, Folder};
 use crate::named_volumes::{Choice, Declared};
 use crate::node::{Node, count, switch};
@@ -247,9 +248,9 @@ fn bind(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
             }
         }
         (false, true) => match (Folder { node, path, target, is_read_only }).choose(service)? {
-            folders::Choice::Send => return Ok(()),
-            folders::Choice::Volume => return volume_for_folder(service, mount, path),
-            folders::Choice::Host => {}
+            folder_choice::Choice::Send => return Ok(()),
+            folder_choice::Choice::Volume => return volume_for_folder(service, mount, path),
+            folder_choice::Choice::Host => {}
         },
         (false, false) => {
             let why = "isn't copied and must exist on the agents; --send-files and `meros deploy` send it";

@@ -1,0 +1,38 @@
+//! Completes a project's definitions with the digests of its images and files.
+
+use meros_draft::json::text;
+use meros_proto::labels::{FILES, IMAGE};
+
+use crate::stack::Stack;
+
+impl Stack {
+    /// Has all services with `image` run the build `digest`.
+    pub fn pin(&mut self, image: &str, digest: &str) {
+        let pinned = format!("{image}@{digest}");
+        for app in self.apps.iter_mut().filter(|it| it.get("container")["docker"]["image"] == image)
+        {
+            let place = app.option("/labels").unwrap_or_default();
+            app.set_label(IMAGE, Some(&pinned), &place);
+        }
+        for job in &mut self.jobs {
+            let own = &mut job.definition["task"]["docker"]["image"];
+            if text(own).split('@').next() == Some(image) {
+                *own = pinned.clone().into();
+            }
+        }
+    }
+
+    /// Puts the digest of an [`Upload`](crate::Upload) in the place of its placeholder.
+    pub fn fill_in(&mut self, placeholder: &str, digest: &str) {
+        for app in self.apps.iter_mut().filter(|it| it.get("labels")[FILES].is_string()) {
+            let (label, place) = (
+                text(&app.get("labels")[FILES]).replace(placeholder, digest),
+                app.option("/labels"),
+            );
+            app.set_label(FILES, Some(&label), &place.unwrap_or_default());
+        }
+        for label in self.jobs.iter_mut().filter_map(|it| it.definition["labels"].get_mut(FILES)) {
+            *label = text(label).replace(placeholder, digest).into();
+        }
+    }
+}
