@@ -66,7 +66,7 @@ impl Job {
         secrets.add_to(&mut definition["task"])?;
         let checked =
             batch.call(Method::POST, "/v1/batch/preview", Some(&with_id(&definition, &id))).await;
-        checked.map_err(|failure| explain_refusal(failure, &build.tag.namespace))?;
+        checked.map_err(|failure| explain_refusal(failure, &definition, &build.tag.namespace))?;
         Ok(Self { id, definition, secrets })
     }
 }
@@ -160,8 +160,8 @@ fn with_id(definition: &Value, id: &str) -> Value {
     named
 }
 
-fn explain_refusal(failure: Failure, namespace: &str) -> Failure {
-    let privilege = if failure.what().contains("privilege host") { "host" } else { "build" };
+fn explain_refusal(failure: Failure, job: &Value, namespace: &str) -> Failure {
+    let privilege = if job["task"]["docker"].is_null() { "host" } else { "build" };
     failure.about("the build is refused").or_hint(format!(
         "an admin allows it with `meros namespace update {namespace} --allow {privilege}`; --local builds on this machine"
     ))
