@@ -292,10 +292,10 @@ class Deploy(WithMember):
             self.write(name, text)
         meros(self.one, "image builder buildah")
         meros(self.one, "domain grant shop.test shop")
-        self.assertRegex(self.deploy("--dry-run"), r"(?s)pgdata becomes the volume.*build meros.internal/shop/site-web.*/shop/site/db")
-        self.assert_member_is_refused("deploy", "privilege build.*--allow build")
-        self.assert_member_is_refused("deploy web --dry-run", "privilege build")
+        for line in ("deploy", "deploy --dry-run", "deploy web --dry-run"):
+            self.assert_member_is_refused(line, "privilege build.*--allow build")
         meros(self.one, "namespace update shop --allow build")
+        self.assertRegex(self.deploy("--dry-run"), r"(?s)pgdata becomes the volume.*build meros.internal/shop/site-web.*/shop/site/db")
         self.assert_member_is_refused("build web -t web --secret id=key,src=key.txt", "RUN false.*has failed")
         self.write("slow/Dockerfile", "FROM busybox\nRUN echo has-$((1 + 1))-begun; sleep 999")
         build = f"cd {self.folder}; {MEROS} build slow --secret id=key,src=key.txt >slow.log 2>&1 &"

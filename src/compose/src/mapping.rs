@@ -4,9 +4,12 @@
 
 use std::time::Duration;
 
+use meros_draft::json::{items, text};
 use meros_draft::templates;
 use meros_draft::units::{duration, seconds};
 use meros_draft::words::split;
+use meros_proto::containers::RuntimeKind;
+use meros_proto::docker_options;
 use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
 use meros_proto::labels::{COMPOSE_DEFAULTS, DNS_OWN_NAMES, ENV_PREFIX, LINKS};
 use meros_services::labels;
@@ -56,7 +59,9 @@ pub(crate) fn map(service: &mut Service<'_>) {
         Kind::App => &[health::map, ports::map, restart::map, deploy::updates],
         Kind::Job | Kind::LikelyJob => &[],
     };
-    for step in common.iter().chain(own).chain(&[domains::map as Step, expand_templates]) {
+    for step in
+        common.iter().chain(own).chain(&[domains::map as Step, expand_templates, check_runtime])
+    {
         let result = step(service);
         service.report.check(result);
     }
@@ -71,6 +76,27 @@ fn expand_templates(service: &mut Service<'_>) -> Checked {
     };
     warnings.into_iter().for_each(|warning| service.report.warn(node, warning));
     Ok(())
+}
+
+/// Refuses a new service that no agent could run. Without `meros deploy`, Marathon's warning is all.
+fn check_runtime(service: &mut Service<'_>) -> Checked {
+    let deployed = service.deployed;
+    if !deployed.sends_folders || deployed.has_docker || deployed.has_app(service.name) {
+        return Ok(());
+    }
+    let docker = &service.draft.get("container")["docker"];
+    let options = items(&docker["parameters"]).map(|it| (text(&it["key"]), text(&it["value"])));
+    let needy = options
+        .filter(|(key, value)| docker_options::check(RuntimeKind::Mesos, key, value).is_err())
+        .filter(|(key, value)| docker_options::check(RuntimeKind::Docker, key, value).is_ok())
+        .map(|(key, value)| format!("--{key} {value}"));
+    let privileged = (docker["privileged"] == true).then(|| "privileged".to_owned());
+    match privileged.into_iter().chain(needy).next() {
+        Some(what) => Err(service
+            .node
+            .message(format_args!("{what} needs a Docker daemon, and no agent has one"))),
+        None => Ok(()),
+    }
 }
 
 fn identity(service: &mut Service<'_>) -> Checked {

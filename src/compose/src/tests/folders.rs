@@ -64,3 +64,17 @@ fn writes_that_stay_behind_are_warned_of() {
     let two = "image: app, volumes: ['./sub:/out']}, b: {image: nginx, volumes: ['./sub:/www:ro']";
     project(two, &["sub/index.html"], None).assert_says("warning", "b won't see");
 }
+
+#[test]
+fn what_needs_docker_is_refused_where_no_agent_has_it() {
+    let mut deployed = Deployed::default();
+    (deployed.has_docker, deployed.sends_folders) = (false, true);
+    for (keys, why) in [
+        ("privileged: true", "privileged needs"),
+        ("logging: {driver: syslog}", "--log-driver syslog needs"),
+    ] {
+        let text = format!("services: {{a: {{image: app, {keys}}}}}");
+        map_for(&[("c.yaml", text.as_bytes())], &Selection::default(), &deployed)
+            .assert_says("error", why);
+    }
+}

@@ -10,7 +10,7 @@ use meros_cli_shared::failure::Failure;
 use meros_compose::{Deployed, Project, ProjectFlags, Selection, Sources, Stack};
 
 use super::changes::ChangeFlags;
-use super::running::Running;
+use super::running::{Running, may_have_docker};
 use super::up::{self, UpFlags};
 
 pub(crate) struct Deployment {
@@ -36,6 +36,7 @@ impl Deployment {
         let running = Running::read(&self.change.cluster, batch, &project.id).await?;
         let mut deployed = running.deployed(&self.change.cluster, &project).await?;
         (deployed.builds_all, deployed.sends_folders) = (true, true);
+        deployed.has_docker = may_have_docker(&self.change.cluster).await;
         self.change_domains(&project, &mut deployed)?;
         let stack = Stack::of(&project, &Selection::default(), &deployed, &mut report);
         super::finish(report, false)?;

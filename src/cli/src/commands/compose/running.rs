@@ -143,9 +143,7 @@ impl Running {
             deployed.namespace = namespace_of(&cluster.master, &self.id).await.ok();
         }
         if project.mounts_docker_socket() {
-            let agents = Agents::at(&Api::master(&cluster.master), "/slaves?docker=true").await;
-            deployed.has_docker =
-                !agents.is_ok_and(|it| it.slaves.is_empty() && it.recovered_slaves.is_empty());
+            deployed.has_docker = may_have_docker(cluster).await;
         }
         if deployed.fabric.is_none() && joining::is_default(&cluster.master).await? {
             deployed.fabric = Some(Fabric::ClusterNetworks);
@@ -223,4 +221,9 @@ pub(super) async fn read_group(marathon: &Api, id: &str) -> Result<Value, Failur
 /// The name of the service that an app or a job was made from.
 pub(super) fn service_of(member: &Value) -> Option<&str> {
     member["labels"][COMPOSE_SERVICE].as_str()
+}
+
+pub(super) async fn may_have_docker(cluster: &Cluster) -> bool {
+    let agents = Agents::at(&Api::master(&cluster.master), "/slaves?docker=true").await;
+    !agents.is_ok_and(|it| it.slaves.is_empty() && it.recovered_slaves.is_empty())
 }

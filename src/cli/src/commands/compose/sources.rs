@@ -30,7 +30,8 @@ impl<'a> Unsent<'a> {
         for upload in &sources.uploads {
             let packed = Part::of_files(&upload.path, upload.selection.clone(), upload.is_writable);
             let part = packed.map_err(|error| {
-                Failure::new(error.to_string()).hint("list what isn't to be sent in .gitignore")
+                Failure::new(error.to_string())
+                    .hint("list folders that aren't to be sent in .gitignore")
             })?;
             stack.fill_in(&upload.placeholder, &part.digest);
             files.push(part);
@@ -50,6 +51,14 @@ impl<'a> Unsent<'a> {
             id: build.tag.to_string(),
             ..previews::Change::default()
         })
+    }
+
+    /// Fails if the cluster would refuse a build.
+    pub(super) async fn check(&self, cluster: &Cluster, batch: &Api) -> Result<(), Failure> {
+        for build in &self.builds {
+            build.check(cluster, batch).await?;
+        }
+        Ok(())
     }
 
     /// Returns whether the definitions have changed.

@@ -107,6 +107,9 @@ pub(super) async fn run(
     let removals = removals(&stack, &before, up.prune, &flags)?;
     let (cluster, sources) = (&flags.change.cluster.clone(), std::mem::take(&mut stack.sources));
     let unsent = Unsent::read(cluster, &sources, &up.build_options, &mut stack).await?;
+    if flags.dry_run && !flags.hides_changes {
+        Box::pin(unsent.check(cluster, batch)).await?;
+    }
     let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
     let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
