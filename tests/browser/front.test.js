@@ -134,13 +134,13 @@ test("a password signs in too", async () => {
   await sees(await signIn("pw", "/ui/agents", "ops"), "Signed in as ops");
 });
 
-test("a new app with an image gets a bridge and its port", async () => {
+test("a new app with an image gets the default network and its port", async () => {
   const page = await signIn(await admin("token", "create", "cy", "--policy", "cluster-admin"), "/ui/apps/new");
   await page.getByLabel("Id", { exact: true }).fill("site");
   await page.getByLabel("Docker image").fill("nginx");
   await page.getByLabel("Port of the image").fill("80");
   await sees(page, "The definition is valid.");
   const { networks, container } = JSON.parse(await page.locator("#json").inputValue());
-  assert.deepEqual([networks, container.portMappings], [[{ mode: "container/bridge" }], [{ containerPort: 80, hostPort: 0 }]]);
+  assert.deepEqual([networks, container.portMappings], [[{ mode: "container/auto" }], [{ containerPort: 80, hostPort: 0 }]]);
   await looksRight(page, "new-app");
 });
