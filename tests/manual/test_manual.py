@@ -258,6 +258,8 @@ class Manual(unittest.TestCase):
         api("verifyBackup", query="name=missing", refused=404)
         api("listSnapshots", query="name=missing", refused=404)
         api("restoreVolume", {"volume": "shop"}, query="name=missing", refused=404)
+        self.assertEqual(api("pruneBlobs", query="older_than=0s")["blobs"], 0)
+        api("importBlob", {"digest": "md5:0", "agent": agent, "path": "/a"}, refused=400)
         api("whoami")
         self.assertTrue(api("canI", query="right=view_apps")["allowed"])
         api("backUp", query="format=2")
