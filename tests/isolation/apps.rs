@@ -70,7 +70,7 @@ async fn dev_runs_the_docker_example_without_a_daemon() {
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/docker.json");
     let missing = format!("unix://{}", home.join("docker.sock"));
     let mut dev = Process::start_with(&home, &["dev", example], &[("DOCKER_HOST", &missing)]);
-    dev.says("    TASK_RUNNING").await;
+    dev.says("    running  ").await;
     let marathon = Api::at("127.0.0.1:8080");
     let tasks = running(&marathon, "/nginx", 2).await;
     assert_ne!(tasks[0]["host"], tasks[1]["host"]);
