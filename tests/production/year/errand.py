@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import tempfile
 from pathlib import Path
@@ -38,6 +39,7 @@ class Errand:
             "HOME": str(self._folder),
             "PROGRAM": str(MEROS),
             "EXAMPLES": str(ROOT / "examples"),
+            "IMAGES": os.environ["MEROS_TEST_IMAGES"],
             "JOURNAL": str(world.journal),
             "WEBHOOK": webhook,
             "HERE": CLIENT,

@@ -15,7 +15,7 @@ meros deploy -p "$N"
 shows two meros exec "$N" -- cat /page
 echo 'services: {web: {build: .}}' >compose.yaml
 meros compose -p "$N" build
-meros image push "$MEROS_TEST_IMAGES/busybox.tar" "$N:pushed"
+meros image push "$IMAGES/busybox.tar" "$N:pushed"
 shows "$N-web" meros image list
 shows layers meros image show "$N:pushed"
 meros image remove "$N" "$N:pushed" "$N-web"
