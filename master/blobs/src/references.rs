@@ -65,7 +65,7 @@ async fn add_jobs(term: &Term, framework: &str, used: &mut BTreeSet<String>) -> 
     loop {
         let page = read(term, framework, &format!("/v1/batch/jobs?after={after}"), used).await?;
         let Some(next) = page["next"].as_str() else { return Some(()) };
-        after = next.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        after = form_urlencoded::byte_serialize(next.as_bytes()).collect();
     }
 }
 

@@ -11,7 +11,6 @@ use meros_objects::DEFAULT_NAMESPACE;
 use meros_plugin_api::authz::Action;
 use meros_proto::spans;
 use meros_runtime::client::role;
-use serde::Serialize;
 use warp::reply::Response;
 
 use crate::api::Api;
@@ -41,14 +40,17 @@ async fn copies(api: &Api, request: &Request) -> Result<Response, BlobError> {
             && api.blobs.check(&request.caller, Action::ViewObject, namespace).is_ok()
     };
     api.objects.catch_up().await?;
-    Ok(json(&api.blobs.copies(is_shown).await))
+    Ok(respond::json(StatusCode::OK, &api.blobs.copies(is_shown).await))
 }
 
 async fn prune(api: &Api, request: &Request) -> Result<Response, BlobError> {
     let namespace = changed_namespace(api, request)?;
     let age = request.query.filled("older_than").map(spans::parse_typed).transpose();
     let age = age.map_err(|why| BlobError::Invalid(format!("older_than: {why}")))?;
-    Ok(json(&collection::prune(api, &namespace, age.unwrap_or(PRUNED_AGE)).await?))
+    Ok(respond::json(
+        StatusCode::OK,
+        &collection::prune(api, &namespace, age.unwrap_or(PRUNED_AGE)).await?,
+    ))
 }
 
 /// The agent is asked with the caller's rights, so neither it nor the task needs any to the registry.
@@ -76,11 +78,4 @@ async fn import(api: &Api, mut request: Request) -> Result<Response, BlobError> 
 fn changed_namespace(api: &Api, request: &Request) -> Result<String, BlobError> {
     let namespace = request.query.filled("namespace").unwrap_or(DEFAULT_NAMESPACE);
     api.blobs.check(&request.caller, Action::UpdateObject, namespace).map(|()| namespace.to_owned())
-}
-
-fn json(body: &impl Serialize) -> Response {
-    respond::body(
-        "application/json",
-        serde_json::to_vec(body).expect("texts and numbers are JSON").into(),
-    )
 }

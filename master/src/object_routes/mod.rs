@@ -157,7 +157,7 @@ impl ObjectRoutes {
                     let grant = controller.grant(&object, agent).await?;
                     shown_once.insert("grant".to_owned(), grant.into());
                 }
-                Ok(json(StatusCode::OK, &Answer { object, shown_once }))
+                Ok(respond::json(StatusCode::OK, &Answer { object, shown_once }))
             }
             Method::PUT => {
                 self.check(&request.caller, Action::UpdateObject, &key)?;
@@ -208,7 +208,7 @@ impl ObjectRoutes {
         if object.version == 0 {
             object.version = revision;
         }
-        Ok(json(StatusCode::OK, &object))
+        Ok(respond::json(StatusCode::OK, &object))
     }
 
     fn controller(&self, plural: &str) -> Result<&dyn Controller, Rejection> {
@@ -282,7 +282,7 @@ impl ObjectRoutes {
         if object.version == 0 {
             object.version = revision;
         }
-        Ok(json(status, &Answer { object, shown_once }))
+        Ok(respond::json(status, &Answer { object, shown_once }))
     }
 
     async fn remove(
@@ -354,13 +354,6 @@ fn check_version(key: &Key, expected: Option<u64>, found: u64) -> Result<(), Obj
     }
 }
 
-fn json(status: StatusCode, value: &impl Serialize) -> Response {
-    let body = serde_json::to_vec(value).expect("objects are JSON");
-    let mut response = respond::body("application/json", body.into());
-    *response.status_mut() = status;
-    response
-}
-
 /// The objects that a list asks for and its caller may view.
 struct Selection {
     routes: Arc<ObjectRoutes>,
@@ -390,7 +383,7 @@ impl Selection {
         let mut objects = self.routes.objects.read(|it| self.candidates(&it.table));
         objects
             .retain(|it| self.includes(&it.key) || self.routes.is_in_own_trash(&self.caller, it));
-        json(StatusCode::OK, &objects)
+        respond::json(StatusCode::OK, &objects)
     }
 
     /// A line with all objects, then one for each change. It ends if the client falls behind.

@@ -32,6 +32,14 @@ pub fn body(content_type: &'static str, body: Bytes) -> Response {
     with(StatusCode::OK, Some(content_type), body)
 }
 
+/// One of our own types, uncompressed.
+pub fn json(status: StatusCode, value: &impl serde::Serialize) -> Response {
+    let text = serde_json::to_vec(value).expect("our types are JSON");
+    let mut response = body("application/json", text.into());
+    *response.status_mut() = status;
+    response
+}
+
 /// A request that was rejected before it had any effect.
 #[derive(Debug)]
 pub struct Rejection {
