@@ -1,7 +1,7 @@
 //! Copies files as `docker cp` does: one side [`pack`]s a tar archive, and the other [`unpack`]s it.
 //! For volumes, [`pack_exactly`] and [`unpack_exactly`] also keep holes and extended attributes, and
 //! [`changes`] makes one folder equal to another. What a user sends of a project is a [`Selection`] in a
-//! [`ReproducibleArchive`].
+//! [`ReproducibleArchive`], and an agent may [`merge()`] it into a volume.
 //!
 //! Neither side trusts the other, nor the processes that change its files meanwhile. All calls block, and have the
 //! rights of the calling thread.
@@ -10,6 +10,7 @@
 //! the kernel's own file systems are never opened.
 
 pub mod changes;
+mod merge;
 mod pack;
 mod repack;
 mod reproducible;
@@ -26,11 +27,12 @@ mod reader;
 #[cfg(test)]
 mod tests;
 
+pub use merge::{is_merged, merge};
 pub use pack::{Links, name_of, pack, pack_exactly};
 pub use repack::{Repacking, repack};
 pub use reproducible::ReproducibleArchive;
 pub use root::Root;
-pub use selection::Selection;
+pub use selection::{Selection, is_sqlite_name};
 pub use unpack::{Unpacking, unpack, unpack_exactly};
 
 /// Each level of folders takes a descriptor.

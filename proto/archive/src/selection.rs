@@ -1,5 +1,6 @@
 //! Lists a folder without what `.dockerignore` or `.gitignore` excludes.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -19,6 +20,8 @@ pub struct Selection {
     rules: Vec<Rule>,
     reads_gitignore: bool,
     keeps_files: bool,
+    /// No pattern applies to them.
+    tracked: HashSet<PathBuf>,
 }
 
 #[derive(Debug, Clone)]
@@ -36,6 +39,7 @@ impl Selection {
             rules: Vec::new(),
             reads_gitignore: false,
             keeps_files: false,
+            tracked: HashSet::new(),
         }
     }
 
@@ -46,7 +50,14 @@ impl Selection {
         selection
     }
 
-    /// Leaves out only whole folders.
+    /// Keeps these files, which Git has in spite of a pattern, and the folders above them.
+    #[must_use]
+    pub fn tracking(mut self, files: impl Iterator<Item = PathBuf>) -> Self {
+        files.for_each(|file| self.tracked.extend(file.ancestors().map(Path::to_owned)));
+        self
+    }
+
+    /// Leaves out only whole folders, and the files of SQLite.
     #[must_use]
     pub fn keeping_files(self) -> Self {
         Self { keeps_files: true, ..self }
@@ -103,7 +114,9 @@ impl Selection {
         entries.sort_by_key(fs::DirEntry::file_name);
         for entry in entries {
             let (path, is_folder) = (entry.path(), entry.file_type().map_err(failed)?.is_dir());
-            let is_ignored = (is_folder || !self.keeps_files) && self.ignores(&path, is_folder);
+            let is_kept = self.keeps_files && !is_folder && !self.is_data(&path);
+            let is_ignored =
+                !is_kept && !self.tracked.contains(&path) && self.ignores(&path, is_folder);
             if is_ignored && !(is_folder && self.may_except_below(&path)) {
                 continue;
             }
@@ -117,6 +130,11 @@ impl Selection {
             }
         }
         Ok(())
+    }
+
+    /// Whether it is a database, or in an ignored folder that is listed for a tracked file.
+    fn is_data(&self, file: &Path) -> bool {
+        is_sqlite_name(file) || file.parent().is_some_and(|it| self.ignores(it, true))
     }
 
     fn ignores(&self, path: &Path, is_folder: bool) -> bool {
@@ -182,6 +200,12 @@ impl Selection {
     }
 }
 
+/// Whether a file is named as an SQLite database or its log usually is.
+pub fn is_sqlite_name(file: &Path) -> bool {
+    let ending = file.extension().unwrap_or_default().to_string_lossy();
+    matches!(ending.split('-').next(), Some("sqlite" | "sqlite3" | "db"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -224,5 +248,15 @@ mod tests {
         fs::write(top.path().join("src/.gitignore"), "!b.log\nmain.py\n").unwrap();
         assert_eq!(files(Selection::of_git(top.path()), top.path()), "data/db main.py src/b.log");
         assert_eq!(files(Selection::of_git(top.path()), &top.path().join("data")), "db");
+    }
+
+    #[test]
+    fn ignored_settings_and_tracked_files_can_be_kept_without_ignored_data() {
+        let top = tree();
+        fs::write(top.path().join(".gitignore"), "*.log\ndata\n*.db*\n").unwrap();
+        fs::write(top.path().join("local.db-wal"), "").unwrap();
+        let tracked = [top.path().join("data/keep/x")].into_iter();
+        let selection = Selection::of_git(top.path()).tracking(tracked).keeping_files();
+        assert_eq!(files(selection, top.path()), ".gitignore a.log data/keep/x main.py src/b.log");
     }
 }

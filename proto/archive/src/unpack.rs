@@ -3,7 +3,7 @@
 use std::error::Error as _;
 use std::fs::File;
 use std::io::{self, BufWriter, Read};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -144,10 +144,7 @@ impl Unpacker<'_> {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 attributes.apply(new.fill(entry)?)?;
             }
-            EntryType::Symlink => {
-                fs::symlinkat(target, new.folder, &new.name)?;
-                attributes.apply(find_in(new.folder, new.name.as_bytes())?)?;
-            }
+            EntryType::Symlink => attributes.apply(new.link(&target)?)?,
             EntryType::Fifo => {
                 fs::mknodat(new.folder, &new.name, FileType::Fifo, Mode::empty(), 0)?;
                 attributes.apply(find_in(new.folder, new.name.as_bytes())?)?;
@@ -181,24 +178,30 @@ impl Unpacker<'_> {
 }
 
 /// A file under a temporary name, which is removed when this is dropped.
-struct NewFile<'a> {
+pub(crate) struct NewFile<'a> {
     folder: BorrowedFd<'a>,
     name: String,
 }
 
 impl<'a> NewFile<'a> {
-    fn in_folder(folder: BorrowedFd<'a>) -> Self {
+    pub(crate) fn in_folder(folder: BorrowedFd<'a>) -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         Self { folder, name: format!(".meros-cp-{now}-{}", COUNT.fetch_add(1, Ordering::Relaxed)) }
     }
 
-    fn fill(&self, contents: &mut impl Read) -> io::Result<File> {
+    pub(crate) fn fill(&self, contents: &mut impl Read) -> io::Result<File> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = File::from(fs::openat(self.folder, &self.name, flags, Mode::from(0o600))?);
         let mut writer = BufWriter::with_capacity(WRITE_BYTES, file);
         io::copy(contents, &mut writer)?;
         writer.into_inner().map_err(io::IntoInnerError::into_error)
+    }
+
+    /// Makes it a symbolic link.
+    pub(crate) fn link(&self, target: &[u8]) -> Result<OwnedFd, Errno> {
+        fs::symlinkat(target, self.folder, &self.name)?;
+        find_in(self.folder, self.name.as_bytes())
     }
 
     /// Only the `tar` crate knows where the holes are. It works by name, so nothing else may write to the folder.
@@ -219,7 +222,7 @@ impl<'a> NewFile<'a> {
         Ok(fs::linkat(folder, &name[..], self.folder, &self.name, AtFlags::empty())?)
     }
 
-    fn rename(self, name: &[u8]) -> io::Result<()> {
+    pub(crate) fn rename(self, name: &[u8]) -> io::Result<()> {
         fs::renameat(self.folder, &self.name, self.folder, name).map_err(|error| match error {
             Errno::ISDIR => io::Error::other("a folder has this name"),
             Errno::BUSY => io::Error::other(MOUNTED),
