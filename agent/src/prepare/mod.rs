@@ -8,6 +8,7 @@
 //! container's end is on record.
 
 mod hook;
+mod merged_volume;
 mod plugins;
 mod preparer;
 pub(crate) mod secrets;

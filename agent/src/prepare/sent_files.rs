@@ -1,4 +1,5 @@
-//! Gives a container its own copy of files that were sent to the cluster, such as a Compose project's.
+//! Gives a container its own copy of files that were sent to the cluster, such as a Compose project's, or
+//! merges them into one of its volumes.
 //!
 //! The copies are outside the sandbox, where a task could replace one with a link that a Docker daemon would follow.
 
@@ -8,7 +9,7 @@ use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 
 use futures_util::future::BoxFuture;
-use meros_agent_containers::additions::{AddedFile, Additions};
+use meros_agent_containers::additions::{AddedFile, Additions, Mount};
 use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_containers::runtimes::Runtimes;
 use meros_archive::{Root, Unpacking};
@@ -24,6 +25,7 @@ use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW};
 use tokio_util::sync::CancellationToken;
 
 use super::hook::{Hook, Job};
+use super::merged_volume::MergedVolume;
 
 pub(crate) struct FileCopies {
     /// It has a folder for each container.
@@ -47,9 +49,14 @@ impl Hook for FileCopies {
             };
             for (index, sent) in SentFiles::parse_all(label.value())?.into_iter().enumerate() {
                 let place = self.folder_of(&job.spec.container).join(index.to_string());
+                let failed = |error| format!("get the files for {:?}: {error}", sent.target);
+                if sent.merge {
+                    let merged = self.merge(&sent, place, &job.spec, &mut additions.mounts, stop);
+                    merged.await.map_err(failed)?;
+                    continue;
+                }
                 let copied = self.copy(&sent, place, self.owner(&job.spec), stop).await;
-                let source = copied
-                    .map_err(|error| format!("get the files for {:?}: {error}", sent.target))?;
+                let source = copied.map_err(failed)?;
                 let (container_path, read_only) = (sent.target, sent.read_only);
                 additions.files.push(AddedFile { source, container_path, read_only });
             }
@@ -87,6 +94,33 @@ impl FileCopies {
             _ => info.mesos.iter().any(|it| it.image.is_some()),
         };
         self.id_offset.filter(|_| is_in_built_in_image && !spec.is_exempt_from_remapping())
+    }
+
+    async fn merge(
+        &self,
+        sent: &SentFiles,
+        place: PathBuf,
+        spec: &LaunchSpec,
+        mounts: &mut [Mount],
+        stop: &CancellationToken,
+    ) -> io::Result<()> {
+        // The agent would write there with its own rights.
+        let mut own = mounts.iter_mut().filter(|it| !it.is_host_path);
+        let mount = own.find(|it| it.container_path == sent.target);
+        let mount = mount.ok_or_else(|| io::Error::other("no volume is mounted there"))?;
+        let volume = MergedVolume {
+            directory: mount.source.clone(),
+            is_new: mount.seed.take().is_some(),
+            version: sent.digest.clone(),
+            owner: self.owner(spec),
+        };
+        let same = volume.clone();
+        if spawn_blocking(move || same.is_current()).await? {
+            return Ok(());
+        }
+        let (source, container) =
+            (self.copy(sent, place, None, stop).await?, spec.container.clone());
+        spawn_blocking(move || volume.merge(&source, &container).and(tree::remove(&source))).await?
     }
 
     /// Returns what is to be mounted.

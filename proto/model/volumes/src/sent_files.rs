@@ -20,6 +20,9 @@ pub struct SentFiles {
     /// Otherwise the container may change its copy.
     #[serde(default)]
     pub read_only: bool,
+    /// The container has a volume at `target`. It gets no copy: the folder is merged into that volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub merge: bool,
 }
 
 impl SentFiles {

@@ -100,6 +100,7 @@ async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<Value, Failu
         digest: build.context.part.digest.clone(),
         target: "sources".to_owned(),
         read_only: false,
+        merge: false,
     };
     let command = ["sh", "-c", SCRIPT, "build"].map(str::to_owned);
     let known = Vec::from_iter(build.known_layers.iter().map(String::as_str)).join(" ");
