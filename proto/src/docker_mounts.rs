@@ -109,7 +109,7 @@ impl<'a> Volume<'a> {
 
     /// Whether it needs no daemon.
     pub(crate) fn is_plain(&self) -> bool {
-        self.host_path().is_some() && self.modes.iter().all(|it| PLAIN_MODES.contains(it))
+        self.source == self.host_path() && self.modes.iter().all(|it| PLAIN_MODES.contains(it))
     }
 }
 

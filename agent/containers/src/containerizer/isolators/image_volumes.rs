@@ -3,9 +3,9 @@
 //! They are the first mounts in the root file system, so an image can't hide another mount with them.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use meros_images::VolumeFolder;
+use meros_images::{Image, VolumeFolder};
 use meros_launcher::setup::MountSource;
 
 use super::isolator::{Container, Plan, c_text};
@@ -21,6 +21,18 @@ pub(super) fn mount(container: &Container<'_>, plan: &mut Plan) -> Result<(), St
     Ok(())
 }
 
+/// The directory of a volume that the task names only by its path. Without a successor it ends with the container.
+pub(super) fn anonymous(
+    container: &Container<'_>,
+    plan: &Plan,
+    path: &Path,
+) -> io::Result<PathBuf> {
+    let image = container.image.ok_or_else(|| io::Error::other("it needs an image"))?;
+    let kept = container.spec.image_volumes.clone();
+    let folder = VolumeFolder(kept.unwrap_or_else(|| container.directory.join("volumes/own")));
+    directory(container, plan.state.xfs_project, &folder, (image, path))
+}
+
 /// Each path in the container, with its directory.
 fn make(
     container: &Container<'_>,
@@ -30,15 +42,20 @@ fn make(
     let Some((folder, image)) = folder.zip(container.image) else { return Ok(Vec::new()) };
     let mut paths = image.volumes();
     paths.retain(|path| !container.request.volumes.iter().any(|it| path.starts_with(&it.target)));
-    if paths.is_empty() {
-        return Ok(Vec::new());
-    }
+    paths
+        .into_iter()
+        .map(|path| directory(container, xfs_project, &folder, (image, &path)).map(|it| (path, it)))
+        .collect()
+}
+
+fn directory(
+    container: &Container<'_>,
+    xfs_project: Option<u32>,
+    folder: &VolumeFolder,
+    (image, path): (&Image, &Path),
+) -> io::Result<PathBuf> {
     folder.take(&container.spec.container)?;
     // Files of an earlier task stay in its project, which keeps its limit.
     xfs_project.map_or(Ok(()), |project| xfs_quota::assign(&folder.0, project))?;
-    let user = container.user.owner().or(container.user.subordinate_owner());
-    paths
-        .into_iter()
-        .map(|path| folder.directory(image, &path, user).map(|it| (path, it)))
-        .collect()
+    folder.directory(image, path, container.user.owner().or(container.user.subordinate_owner()))
 }

@@ -12,6 +12,7 @@ use meros_images::owner;
 use meros_launcher::setup::{Missing, MountSource, SetupStep};
 use rustix::mount::MountFlags;
 
+use super::image_volumes;
 use super::isolator::{Container, Isolator, Plan, c_text};
 use super::privileges::Privileges;
 use super::root_file_system::mount_image;
@@ -47,6 +48,10 @@ impl Isolator for Volumes {
                     base: c_text(base)?,
                     path: c_text(Path::new(".").join(path))?,
                 },
+                VolumeSource::Anonymous => {
+                    let made = image_volumes::anonymous(container, plan, &volume.target);
+                    MountSource::Own(c_text(made.map_err(failed)?)?)
+                }
                 VolumeSource::Tmpfs(options) => tmpfs(container, options, volume.read_only)?,
                 VolumeSource::Image(_) => {
                     let (index, image) = images.next().ok_or("an image is missing")?;

@@ -160,7 +160,10 @@ fn pair<'a>(text: &'a str, separator: char, example: &str) -> Result<(&'a str, &
 
 fn host_volume(text: &str) -> Result<Volume, String> {
     let volume = docker_mounts::Volume::parse(text)?;
-    let source = VolumeSource::Host(volume.host_path().ok_or(UNREAD)?.into());
+    let source = match volume.source {
+        Some(_) => VolumeSource::Host(volume.host_path().ok_or(UNREAD)?.into()),
+        None => VolumeSource::Anonymous,
+    };
     volumes::at(source, volume.target, volume.is_read_only())
 }
 

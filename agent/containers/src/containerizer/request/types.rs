@@ -98,6 +98,8 @@ pub(crate) enum VolumeSource {
         base: PathBuf,
         path: PathBuf,
     },
+    /// A directory that begins with the image's files, as one of its `VOLUME`s does.
+    Anonymous,
     /// With its mount options.
     Tmpfs(String),
     Image(Box<PullRequest>),
