@@ -63,7 +63,7 @@ impl Features {
         let of_volumes = Drivers {
             runtimes: runtimes.clone(),
             plugins_dir: config.volume_plugins_dir.clone(),
-            userns_remap: config.containers.userns_remap,
+            containers: config.containers.clone(),
             csi: meros_csi::Drivers::start(plugins_dir, work_dir),
         };
         let volumes =

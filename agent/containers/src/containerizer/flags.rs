@@ -189,6 +189,12 @@ impl Flags {
             && self.userns_trusted_users.iter().any(|it| it == user)
     }
 
+    /// Whether a container has root's rights to the paths of the host that it mounts.
+    pub fn gives_root_to_files(&self, spec: &super::LaunchSpec) -> bool {
+        let is_root = spec.user.as_deref().is_none_or(|it| it == super::process_user::ROOT);
+        self.trusts(spec) || is_root && !spec.is_confined
+    }
+
     pub(super) fn isolates(&self, name: &str) -> bool {
         self.isolation.iter().any(|it| it.trim() == name)
     }

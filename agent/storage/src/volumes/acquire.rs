@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meros_agent_containers::additions::Mount;
-use meros_agent_containers::containerizer::LaunchSpec;
+use meros_agent_containers::containerizer::{Flags, LaunchSpec};
 use meros_images::Seed;
 use meros_link::volumes::confirmation::Step;
 use meros_link::volumes::{Claim, Claimed, Created};
@@ -27,6 +27,7 @@ pub(super) struct Wish {
     pub(super) reference: Reference,
     pub(super) is_confined: bool,
     pub(super) is_docker: bool,
+    pub(super) is_root_on_host: bool,
     /// A task will have it writable.
     pub(super) is_writer: bool,
     /// The agent itself will use the files, with its own rights.
@@ -47,7 +48,7 @@ impl Volumes {
         let wishes = volumes.filter_map(|volume| {
             Some(
                 Reference::of(volume)?
-                    .and_then(|it| Wish::of(spec, volume, it))
+                    .and_then(|it| Wish::of(spec, volume, it, &self.drivers.containers))
                     .map(|it| (volume, it)),
             )
         });
@@ -143,7 +144,9 @@ impl Volumes {
         }
         let removed = Vec::from_iter(deletions.into_iter().map(|it| it.id));
         let (may_adopt, needs_daemon) = (!wish.is_confined, wish.is_docker);
-        let creation = Creation { is_new, is_shared, may_adopt, needs_daemon, removed };
+        let creates_path = wish.is_root_on_host && record.spec.creates_path();
+        let creation =
+            Creation { is_new, is_shared, may_adopt, needs_daemon, creates_path, removed };
         let scope = self.drivers.of(self, &record)?.create(&creation).await?;
         let (own, history) = (record.clone(), serde_json::from_str(&history).ok());
         self.folder.run(move |it| it.note_claim(&own, history, scope == Scope::Global)).await?;
@@ -195,7 +198,12 @@ impl Volumes {
 }
 
 impl Wish {
-    fn of(spec: &LaunchSpec, volume: &v1::Volume, reference: Reference) -> Result<Self, String> {
+    fn of(
+        spec: &LaunchSpec,
+        volume: &v1::Volume,
+        reference: Reference,
+        flags: &Flags,
+    ) -> Result<Self, String> {
         let namespace = granted_namespace(&reference)
             .ok_or("volumes need masters of release 0.3.0 or later")?;
         Ok(Self {
@@ -203,6 +211,7 @@ impl Wish {
             name: (namespace.to_owned(), reference.name.clone()),
             is_confined: spec.is_confined,
             is_docker: spec.info.iter().any(|it| it.r#type() == v1::container_info::Type::Docker),
+            is_root_on_host: flags.gives_root_to_files(spec),
             is_writer: volume.mode() != v1::volume::Mode::Ro,
             needs_directory: false,
             reference,

@@ -50,6 +50,7 @@ impl Volumes {
             reference,
             is_confined: purpose != Purpose::Adoption,
             is_writer: false,
+            is_root_on_host: false,
             is_docker: purpose == Purpose::Adoption,
             needs_directory: purpose != Purpose::Backup,
         };

@@ -31,7 +31,7 @@ impl Shift {
     /// The shift to the ids that tasks of the type DOCKER have on this agent.
     pub(super) fn for_docker_tasks(drivers: &Drivers) -> Option<Self> {
         let is_root = rustix::process::geteuid().is_root();
-        let remapped = drivers.userns_remap.filter(|first| is_root && *first >= IDS)?;
+        let remapped = drivers.containers.userns_remap.filter(|first| is_root && *first >= IDS)?;
         Some(match drivers.runtimes.get(RuntimeKind::Docker) {
             Some(_) => Self { from: remapped, to: 0 },
             None => Self { from: 0, to: remapped },

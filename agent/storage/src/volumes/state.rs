@@ -84,8 +84,8 @@ pub struct Drivers {
     /// Instead of Docker's directories of plugins.
     pub plugins_dir: Option<PathBuf>,
     pub csi: meros_csi::Drivers,
-    /// The first id of the built-in runtime's containers.
-    pub userns_remap: Option<u32>,
+    /// They say which ids and rights containers have.
+    pub containers: meros_agent_containers::containerizer::Flags,
 }
 
 impl Volumes {

@@ -127,13 +127,18 @@ impl Volume {
         if !words.clone().any(|it| matches!(it, "bind" | "rbind")) {
             return Err("give type=nfs, or type=none with o=bind, and a device".to_owned());
         }
-        if let Some(other) = words.find(|it| !matches!(*it, "bind" | "rbind" | "rw")) {
+        if let Some(other) = words.find(|it| !matches!(*it, "bind" | "rbind" | "rw" | "mkdir")) {
             return Err(format!("o: a bound path can't have '{other:.80}'"));
         }
         let is_plain = device.starts_with('/') && device.split('/').all(|it| it != "..");
         is_plain
             .then_some(Storage::HostPath(device))
             .ok_or_else(|| "device: it must be an absolute path without '..'".to_owned())
+    }
+
+    /// Whether its first task creates a path of the host that is missing.
+    pub fn creates_path(&self) -> bool {
+        self.options.get("o").is_some_and(|all| all.split(',').any(|it| it == "mkdir"))
     }
 
     /// Whether it is only a directory that an agent keeps. All others need the privilege `host-paths`.

@@ -1,4 +1,4 @@
-//! An existing directory of the host. It is never created or deleted.
+//! A directory of the host. It is never deleted, and only its first task may create it.
 
 use tokio::time::timeout;
 
@@ -7,10 +7,18 @@ use super::{Creation, Driver, Opened, STEP_WAIT_MAX, Scope, Step};
 pub(super) struct HostPath<'a>(pub(super) &'a str);
 
 impl Driver for HostPath<'_> {
-    fn create<'a>(&'a self, _: &'a Creation) -> Step<'a, Scope> {
+    fn create<'a>(&'a self, creation: &'a Creation) -> Step<'a, Scope> {
+        let find = async {
+            match tokio::fs::metadata(self.0).await {
+                Err(_) if creation.is_new && creation.creates_path => {
+                    tokio::fs::create_dir_all(self.0).await
+                }
+                found => found.map(drop),
+            }
+        };
         Box::pin(async {
-            match timeout(STEP_WAIT_MAX, tokio::fs::metadata(self.0)).await {
-                Ok(Ok(_)) => Ok(Scope::Host),
+            match timeout(STEP_WAIT_MAX, find).await {
+                Ok(Ok(())) => Ok(Scope::Host),
                 Ok(Err(error)) => Err(format!("{}: {error}", self.0)),
                 Err(_) => Err(format!("{}: its file system doesn't answer", self.0)),
             }

@@ -61,6 +61,8 @@ pub(super) struct Creation {
     pub(super) may_adopt: bool,
     /// Earlier tasks like it had Docker's volumes, so it can't start without the daemon's answer.
     pub(super) needs_daemon: bool,
+    /// The volume asks for that, and the task could do it with a mount of the host's path too.
+    pub(super) creates_path: bool,
     /// The ids of removed volumes of the same name.
     pub(super) removed: Vec<String>,
 }
