@@ -57,6 +57,27 @@ services:
     restart: always
 secrets:
   key: {file: key.txt}
+x-meros-folders: {./static: send}
+"""
+SOURCES_COMPOSE = """
+services:
+  app:
+    build: .
+    volumes: [".:/app"]
+    restart: always
+    stop_grace_period: 0s
+  web:
+    image: busybox
+    command: httpd -f -p 8000 -h /www
+    ports: ["8088:8000"]
+    volumes: ["./media:/www:ro"]
+    restart: always
+    stop_grace_period: 0s
+"""
+SOURCES_DOCKERFILE = f"""FROM {CLIENT}:5000/busybox
+RUN mkdir -p /app/node_modules && echo as by npm ci >/app/node_modules/library
+USER nobody
+CMD sleep 999
 """
 
 
@@ -265,6 +286,7 @@ class Deploy(WithMember):
             visitors.stop()
             self.assertEqual(visitors.failures(0), [])
             self.deploy_a_dockerfile_alone()
+            self.keep_what_services_write()
 
     def serve_base_image(self):
         storage = {"filesystem": {"rootdirectory": str(self.lan.folder / "registry")}}
@@ -294,7 +316,7 @@ class Deploy(WithMember):
         meros(self.one, "domain grant shop.test shop")
         for line in ("deploy", "deploy --dry-run", "deploy web --dry-run"):
             self.assert_member_is_refused(line, "privilege build.*--allow build")
-        meros(self.one, "namespace update shop --allow build")
+        meros(self.one, "namespace update shop --allow build --ports 8088")
         self.assertRegex(self.deploy("--dry-run"), r"(?s)pgdata becomes the volume.*build meros.internal/shop/site-web.*/shop/site/db")
         self.assert_member_is_refused("build web -t web --secret id=key,src=key.txt", "RUN false.*has failed")
         self.write("slow/Dockerfile", "FROM busybox\nRUN echo has-$((1 + 1))-begun; sleep 999")
@@ -357,3 +379,30 @@ class Deploy(WithMember):
         self.write("api/Dockerfile", f"FROM {CLIENT}:5000/busybox\nEXPOSE 7000\nCMD httpd -f -p 7000")
         self.assert_member_is_refused("deploy api", "port 8000, which the image no longer exposes")
         self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept two\n")
+
+    def keep_what_services_write(self):
+        files = {"compose.yaml": SOURCES_COMPOSE, "Dockerfile": SOURCES_DOCKERFILE, ".dockerignore": "*", "package.json": "{}"}
+        files |= {".gitignore": "node_modules\nmedia\n", "node_modules/own": "x", "media/own": "x", "main.js": "one", "old.js": "x"}
+        for name, text in files.items():
+            self.write(f"blog/{name}", text)
+        self.assertIn(". is merged into the volume blog_dir", self.deploy("blog"))
+        self.member("exec blog/app -- sh -c 'echo picture >/app/media/upload && echo row >/app/rows'")
+        self.write("blog/main.js", "two")
+        (self.folder / "blog/old.js").unlink()
+        self.deploy("blog")
+        look = "exec blog/app -- sh -c 'cd /app; cat rows node_modules/* media/* main.js; echo; echo *.js'"
+        self.assertEqual(self.member(look), "row\nas by npm ci\npicture\ntwo\nmain.js\n")
+        self.assertEqual(eventually(self.laptop, f"curl -sf {self.two.address}:8088/upload"), "picture\n")
+        self.member("app rollback blog/app --monitor 0s")
+        self.assertEqual(self.member(look), "row\nas by npm ci\npicture\none\nmain.js old.js\n")
+        self.assertIn("picture", self.member("compose -f blog/compose.yaml run --rm app cat /app/media/upload </dev/null"))
+
+        # The admin's project has a path that no host has yet.
+        service = {"image": "busybox", "command": "sh -c 'echo started >>/data/log; exec sleep 999'", "restart": "always"}
+        service |= {"volumes": ["/var/lib/notes/data:/data"], "stop_grace_period": "0s"}
+        file = self.write("notes/compose.yaml", json.dumps({"services": {"notes": service}}))
+        self.assertIn("is a path of the host where it is first used", meros(self.one, f"deploy -f {file} --monitor 0s 2>&1"))
+        for _ in range(3):
+            meros(self.one, "app restart notes/notes --monitor 0s")
+        logs = [it.run("cat /var/lib/notes/data/log 2>/dev/null || true") for it in (self.one, self.two, self.three)]
+        self.assertEqual(sorted(logs), ["", "", "started\n" * 4])

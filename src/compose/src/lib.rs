@@ -20,13 +20,13 @@ mod yaml;
 
 mod autoscale;
 mod builds;
+mod database_volumes;
 mod declarations;
 mod defaults;
 mod deploy;
 mod digests;
 mod domains;
 mod files;
-mod folder_choice;
 mod folders;
 mod health;
 mod hooks;

@@ -2,16 +2,18 @@
 //!
 //! All services of a project get the same kind for one volume, and a volume that is in use keeps its kind.
 
+use std::collections::BTreeSet;
+
 use meros_draft::named_volumes;
 use meros_volumes::Reference;
 
 use crate::declarations::{docker_name, is_external};
 use crate::defaults::Deployed;
 use crate::node::Node;
-use crate::ordered;
 use crate::project::Project;
 use crate::report::Checked;
-use crate::storage::{SIZE, source_of};
+use crate::storage::{SIZE, is_on_each_agent, source_of};
+use crate::{database_volumes, folders, ordered};
 
 /// The key of a top-level volume that all numbers of an ordered service use.
 const SHARED: &str = "x-meros-shared";
@@ -62,13 +64,6 @@ impl<'a> Declared<'a> {
         let options: Vec<_> =
             options.map(|it| Ok((&*it.0, it.1.text()?))).collect::<Checked<_>>()?;
         let reference = named_volumes::reference(&name, driver, options, nocopy);
-        let is_per_agent = |(_, service): &(String, Node)| {
-            service
-                .text_at("deploy.mode")
-                .is_ok_and(|it| it.is_some_and(|it| it.starts_with("global")))
-                || service.get("deploy.placement.max_replicas_per_node").is_some()
-                    && !ordered::is_on(service)
-        };
         let why = if deployed.docker_volumes.contains(&self.name_in_docker()?) {
             "the project's services use it until they are removed".to_owned()
         } else if !deployed.has_volumes {
@@ -77,7 +72,7 @@ impl<'a> Declared<'a> {
             return reference.map(Choice::Cluster).map_err(|why| self.node.message(why));
         } else if is_external(self.node)? {
             format!("the cluster has none of this name, which `meros volume create {name}` changes")
-        } else if let Some((service, _)) = self.users().find(|it| is_per_agent(it)) {
+        } else if let Some((service, _)) = self.users().find(|it| is_on_each_agent(&it.1)) {
             format!("{service} needs one on each agent")
         } else {
             return Ok(reference.map_or_else(Choice::Docker, Choice::Cluster));
@@ -137,9 +132,10 @@ impl OwnVolumes {
             (is_meant && is_own).then_some((it.name().ok()?, is_numbered))
         };
         let all = project.root.entries_at("volumes").unwrap_or_default();
-        let of_folders =
-            crate::folders::volume_names(project, services).into_iter().map(|name| (name, false));
-        Self { names: all.iter().filter_map(own).chain(of_folders).collect() }
+        let mut unnamed = BTreeSet::from_iter(folders::volume_names(project, services));
+        unnamed.extend(database_volumes::volume_names(project, services));
+        let unnamed = unnamed.into_iter().flat_map(|name| [(name.clone(), false), (name, true)]);
+        Self { names: all.iter().filter_map(own).chain(unnamed).collect() }
     }
 
     pub fn is_empty(&self) -> bool {

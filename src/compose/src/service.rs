@@ -6,6 +6,7 @@ use meros_draft::{Draft, push};
 use serde_json::{Value, json};
 
 use crate::defaults::{Defaults, Deployed, KEPT};
+use crate::folders::Plan;
 use crate::kind::Kind;
 use crate::names::ServiceNames;
 use crate::node::Node;
@@ -21,6 +22,7 @@ pub(crate) struct Service<'a> {
     pub(crate) names: &'a ServiceNames,
     pub(crate) project: &'a Project,
     pub(crate) deployed: &'a Deployed,
+    pub(crate) folders: &'a Plan,
     pub(crate) kind: Kind,
     pub(crate) defaults: Defaults,
     pub(crate) draft: Draft,

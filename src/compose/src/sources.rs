@@ -20,7 +20,8 @@ pub struct LocalSources {
 #[derive(Debug, Clone)]
 pub struct Upload {
     pub path: PathBuf,
-    pub selection: Selection,
+    /// `None`: only an empty folder.
+    pub selection: Option<Selection>,
     pub is_writable: bool,
     /// Stands for its digest in the definitions.
     pub placeholder: String,

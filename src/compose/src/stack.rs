@@ -10,6 +10,7 @@ use meros_proto::spelling::suggestion;
 use serde_json::{Value, json};
 
 use crate::defaults::{Defaults, Deployed, Usual};
+use crate::folders::Plan;
 use crate::jobs::{self, Job, Kinds};
 use crate::kind::Kind;
 use crate::names::{Member, Names};
@@ -86,6 +87,7 @@ impl Stack {
         );
 
         let (mut budget, mut published) = (Budget::default(), ports::named(all));
+        let folders = &Plan::of(project, deployed);
         // The others are mapped too, because they take ports of ranges.
         for &Member { name, node, kind, defaults } in &members {
             let (is_selected, mut unheard) = (selected.contains(name), Report::default());
@@ -96,6 +98,7 @@ impl Stack {
                 names: &names.0[name],
                 project,
                 deployed,
+                folders,
                 kind,
                 defaults,
                 draft: Draft::default(),

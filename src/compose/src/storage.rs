@@ -1,7 +1,6 @@
 //! A service's volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use meros_draft::units::mebibytes;
 use meros_draft::{mounts, named_volumes, push};
@@ -9,18 +8,13 @@ use meros_proto::placeholders;
 use serde_json::json;
 
 use crate::defaults::{Defaults, KEPT};
-use crate::folder_choice;
-use crate::folders::{self, Folder};
+use crate::folders::Folder;
 use crate::named_volumes::{Choice, Declared};
 use crate::node::{Node, count, switch};
-use crate::ordered;
 use crate::project::Project;
 use crate::report::Checked;
 use crate::service::{Service, definition};
-
-/// Each host has its own, with no data of a service.
-const SYSTEM_FOLDERS: [&str; 8] =
-    ["/dev", "/proc", "/sys", "/run", "/var/run", "/lib", "/etc/localtime", "/etc/timezone"];
+use crate::{database_volumes, ordered};
 
 /// The key of a top-level volume that makes it a persistent volume of Marathon.
 pub(crate) const SIZE: &str = "x-meros-size";
@@ -70,10 +64,16 @@ pub(crate) fn volumes(service: &mut Service<'_>) -> Checked {
         }
         mounts.insert(mount.target, mount);
     }
+    let has_source = |mount: &&Mount<'_>| mount.kind != "volume" || !mount.source.is_empty();
+    let with_source = mounts.values().filter(has_source).map(|it| it.target);
+    if let Some(directory) = database_volumes::map(service, with_source)? {
+        mounts.remove(directory);
+    }
+    let targets = BTreeSet::from_iter(mounts.keys().copied());
     for (target, mount) in &mounts {
         let added = match (mount.kind, mount.source) {
             ("tmpfs", _) => tmpfs(service, mount),
-            ("bind", _) => bind(service, mount),
+            ("bind", _) => bind(service, mount, &targets),
             (_, "") => {
                 // Elsewhere the container's own files do the same, also without Docker.
                 let is_nested = mounts.keys().any(|it| target.starts_with(&format!("{it}/")));
@@ -231,31 +231,21 @@ fn tmpfs(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     Ok(())
 }
 
-fn bind(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
+fn bind(service: &mut Service<'_>, mount: &Mount<'_>, targets: &BTreeSet<&str>) -> Checked {
     if mount.source.is_empty() {
         return Err(mount.node.message("'source' is missing"));
     }
     let Mount { node, source, target, is_read_only, .. } = *mount;
     let path = &node.resolve(source);
-    match (source.starts_with('/'), service.deployed.sends_folders) {
-        (true, sends_folders) => {
-            service.check_host_path(node, path)?;
-            let is_of_system = SYSTEM_FOLDERS.iter().any(|top| path.starts_with(top));
-            if sends_folders && !is_read_only && !is_of_system {
-                let why = "is a path of the host where a task runs, so one that moves loses what it has written; \
-                           a relative path or a named volume keeps it";
-                service.report.warn(node, format_args!("{source} {why}"));
-            }
-        }
-        (false, true) => match (Folder { node, path, target, is_read_only }).choose(service)? {
-            folder_choice::Choice::Send => return Ok(()),
-            folder_choice::Choice::Volume => return volume_for_folder(service, mount, path),
-            folder_choice::Choice::Host => {}
-        },
-        (false, false) => {
-            let why = "isn't copied and must exist on the agents; --send-files and `meros deploy` send it";
-            service.report.warn(node, format_args!("{} {why}", path.display()));
-        }
+    if source.starts_with('/') {
+        service.check_host_path(node, path)?;
+    } else if !service.deployed.sends_folders {
+        let why =
+            "isn't copied and must exist on the agents; --send-files and `meros deploy` send it";
+        service.report.warn(node, format_args!("{} {why}", path.display()));
+    }
+    if (Folder { node, path, target, is_read_only }).mount(service, targets)? {
+        return Ok(());
     }
     let path = path.display().to_string();
     if mount.must_exist {
@@ -274,16 +264,6 @@ fn bind(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     } else {
         add_directory(service, &path, mount);
     }
-    Ok(())
-}
-
-/// It begins with what the image has there, and with that folder's owner, so that the service can write.
-fn volume_for_folder(service: &mut Service<'_>, mount: &Mount<'_>, path: &Path) -> Checked {
-    let name = folders::volume_name(service.project, path);
-    let reference =
-        named_volumes::reference(&name, None, [], false).map_err(|why| mount.node.message(why))?;
-    let modes = (mount.is_read_only, false);
-    named_volumes::add(&mut service.draft, &reference, mount.target, modes, &mount.node.place());
     Ok(())
 }
 
@@ -320,16 +300,26 @@ fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
         return Err(mount.node.message("the target of a named volume can't have a template"));
     }
     let is_shared = ordered::is_on(service.node) && declared.is_shared()?;
-    let replicas = service.node.get("deploy.replicas").or(service.node.get("scale"));
-    if replicas.is_some_and(|it| it.parse(count).is_ok_and(|it| it > 1))
-        && (is_shared || !ordered::is_on(service.node))
-        && !reference.spec.is_shared()
-    {
-        service.report.warn(mount.node, "all replicas run on the agent that has this volume");
+    if !reference.spec.is_shared() && (is_shared || !ordered::is_on(service.node)) {
+        warn_of_replicas(service, mount.node);
     }
     let (modes, place) = ((mount.is_read_only, is_shared), mount.node.place());
     named_volumes::add(&mut service.draft, &reference, mount.target, modes, &place);
     Ok(())
+}
+
+pub(crate) fn warn_of_replicas(service: &mut Service<'_>, mount: &Node) {
+    let replicas = service.node.get("deploy.replicas").or(service.node.get("scale"));
+    if replicas.is_some_and(|it| it.parse(count).is_ok_and(|it| it > 1)) {
+        service.report.warn(mount, "all replicas run on the agent that has this volume");
+    }
+}
+
+/// Whether a service's tasks can't all be with one volume.
+pub(crate) fn is_on_each_agent(service: &Node) -> bool {
+    service.text_at("deploy.mode").is_ok_and(|it| it.is_some_and(|it| it.starts_with("global")))
+        || service.get("deploy.placement.max_replicas_per_node").is_some()
+            && !ordered::is_on(service)
 }
 
 /// Docker's own volume `name`, for the reason `why`.

@@ -26,10 +26,17 @@ pub(crate) struct Limited(BufWriter<File>, u64);
 
 impl Part {
     /// Packs a file or folder that a container is to mount. A container that may write there needn't be root for it.
-    pub fn of_files(path: &Path, selection: Selection, is_writable: bool) -> io::Result<Self> {
-        let below = if path.is_dir() { selection.list(path)? } else { Vec::new() };
-        Self::pack(if is_writable { 0o777 } else { 0o755 }, |it| {
-            it.add(SentFiles::TOP.as_ref(), path, &below)
+    /// Without a selection it is an empty folder.
+    pub fn of_files(
+        path: &Path,
+        selection: Option<Selection>,
+        is_writable: bool,
+    ) -> io::Result<Self> {
+        let top = Path::new(SentFiles::TOP);
+        Self::pack(if is_writable { 0o777 } else { 0o755 }, |archive| match selection {
+            Some(selection) if path.is_dir() => archive.add(top, path, &selection.list(path)?),
+            Some(_) => archive.add(top, path, &[]),
+            None => archive.add_folder(top),
         })
     }
 

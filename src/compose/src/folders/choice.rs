@@ -8,23 +8,39 @@ use serde_json::Value;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Choice {
+    /// Each task has its own copy.
     Send,
+    /// A volume into which each version is merged.
+    Merge,
     Volume,
-    /// The agent's own path, as under Docker.
+    /// The path on one agent, where the services stay.
+    Tied,
+    /// The path on whichever agent runs the task.
     Host,
 }
 
 impl Choice {
-    const ALL: [(&str, Self); 3] =
-        [("send", Self::Send), ("volume", Self::Volume), ("host", Self::Host)];
+    const ALL: [(&str, Self); 5] = [
+        ("send", Self::Send),
+        ("merge", Self::Merge),
+        ("volume", Self::Volume),
+        ("tied", Self::Tied),
+        ("host", Self::Host),
+    ];
 
     pub(crate) fn parse(word: &str) -> Result<Self, String> {
         let found = Self::ALL.iter().find(|it| it.0 == word);
-        found.map(|it| it.1).ok_or_else(|| format!("{word:?} is none of send, volume and host"))
+        found
+            .map(|it| it.1)
+            .ok_or_else(|| format!("{word:?} is none of send, merge, volume, tied and host"))
     }
 
     pub(crate) fn name(self) -> &'static str {
         Self::ALL.iter().find(|it| it.1 == self).map_or("", |it| it.0)
+    }
+
+    pub(crate) fn is_volume(self) -> bool {
+        matches!(self, Self::Merge | Self::Volume | Self::Tied)
     }
 
     /// Those in the label of an app or job, by the folders' names.

@@ -24,12 +24,16 @@ fn choices(mapped: &Mapped) -> Value {
 #[test]
 fn content_is_sent_and_data_becomes_a_volume() {
     for (image, mount, files, expected) in [
-        ("nginx", "./sub:/www", &["sub/index.html"][..], "send"),
+        ("nginx", "./sub:/www", &["sub/index.html"][..], "merge"),
+        ("nginx", "./sub:/usr/share/nginx/html", &["sub/index.html"], "send"),
+        ("odoo", "./sub:/etc/odoo", &["sub/odoo.conf"], "merge"),
+        ("pihole", "./sub:/etc/pihole", &[], "volume"),
+        ("app", "/srv/data:/data", &[], "tied"),
         ("nginx", "./sub:/www:ro", &[], "send"),
         ("nginx", "./sub:/www", &[], "volume"),
         ("nginx", "./sub:/www", &["sub/.gitkeep", "sub/access.log"], "volume"),
         ("nginx", "./missing:/www", &[], "volume"),
-        ("app", "./sub:/data", &["sub/app.sqlite3"], "volume"),
+        ("app", "./sub:/data", &["sub/app.sqlite3"], "merge"),
         ("postgres:17", "./sub:/var/lib/postgresql/data", &["sub/notes.txt"], "volume"),
     ] {
         let mapped = project(&format!("image: '{image}', volumes: ['{mount}']"), files, None);
@@ -49,20 +53,74 @@ fn a_volume_stays_one_when_a_file_appears_in_its_folder() {
 fn what_would_lose_data_is_refused() {
     for (mounts, why) in [
         ("'./app.db:/app.db'", "a database in a single file"),
+        ("'./a-b:/one', './a/b:/two'", "would have the volume of ./a/b"),
         ("'./state.json:/state.json'", "doesn't exist"),
-        ("'./sub:/data', './sub/inner:/inner'", "can't be mounted by itself"),
     ] {
         project(&format!("image: app, volumes: [{mounts}]"), &["app.db"], None)
             .assert_says("error", why);
     }
 }
 
+/// Each as `VOLUME:PATH`.
+fn volumes(mapped: &Mapped, app: usize) -> String {
+    let all = mapped.group["apps"][app]["container"]["volumes"].as_array();
+    let line = |it: &Value| {
+        let source = it["external"]["name"].as_str().or(it["hostPath"].as_str()).unwrap();
+        format!("{source}:{}", it["containerPath"].as_str().unwrap())
+    };
+    Vec::from_iter(all.into_iter().flatten().map(line)).join(" ")
+}
+
 #[test]
-fn writes_that_stay_behind_are_warned_of() {
-    project("image: app, volumes: ['/srv/data:/data']", &[], None)
-        .assert_says("warning", "one that moves");
-    let two = "image: app, volumes: ['./sub:/out']}, b: {image: nginx, volumes: ['./sub:/www:ro']";
-    project(two, &["sub/index.html"], None).assert_says("warning", "b won't see");
+fn services_share_a_folder_also_where_one_mounts_only_a_part() {
+    let outer = "image: app, volumes: ['.:/app']";
+    let other = "image: nginx, volumes: ['./sub:/www:ro', './pg:/var/lib/postgresql/data']";
+    let both = project(&format!("{outer}}}, b: {{restart: always, {other}"), &[], None);
+    assert_eq!(volumes(&both, 0), "s_dir:/app s_dir_sub:/app/sub");
+    assert_eq!(volumes(&both, 1), "s_dir_pg:/var/lib/postgresql/data s_dir_sub:/www");
+    // Neither change may hide what was written to ./sub.
+    assert_eq!(volumes(&project(outer, &[], Some(&both)), 0), volumes(&both, 0));
+    let alone = project(outer, &[], None);
+    project(&format!("{outer}}}, b: {{{other}"), &[], Some(&alone))
+        .assert_says("error", "would hide");
+}
+
+#[test]
+fn only_a_host_path_with_data_ties_a_service_to_its_host() {
+    let mounts = "'/srv/a:/a', '/srv/b:/b:ro', '/etc/localtime:/c', '/:/d'";
+    let mapped = project(&format!("image: app, volumes: [{mounts}]"), &[], None);
+    assert_eq!(volumes(&mapped, 0), "s_host_srv-a:/a /srv/b:/b /etc/localtime:/c /:/d");
+    let global = project("image: app, volumes: ['/srv/a:/a'], deploy: {mode: global}", &[], None);
+    assert_eq!(volumes(&global, 0), "/srv/a:/a");
+}
+
+#[test]
+fn a_new_database_gets_a_volume_if_it_names_none() {
+    for (service, expected) in [
+        ("image: 'postgres:16-alpine'", "s_service_a:/var/lib/postgresql/data"),
+        ("image: 'postgres:18'", "s_service_a:/var/lib/postgresql"),
+        ("image: mongo, volumes: [/data/db]", "s_service_a:/data/db"),
+        (
+            "image: postgres, volumes: ['./pg:/var/lib/postgresql/data']",
+            "s_dir_pg:/var/lib/postgresql/data",
+        ),
+        ("image: redis", ""),
+    ] {
+        let first = project(service, &[], None);
+        assert_eq!(volumes(&first, 0), expected, "{service}");
+        assert_eq!(volumes(&project(service, &[], Some(&first)), 0), expected, "{service}");
+    }
+}
+
+#[test]
+fn sources_do_not_hide_the_libraries_of_their_build() {
+    let service = r#"build: {dockerfile_inline: "FROM node\nRUN npm ci"}, volumes: ['.:/app']"#;
+    let option = json!({"key": "volume", "value": "/app/node_modules"});
+    for (files, is_added) in [(&["package.json"][..], true), (&[], false)] {
+        let mapped = project(service, files, None);
+        let options = mapped.group["apps"][0]["container"]["docker"]["parameters"].as_array();
+        assert_eq!(options.is_some_and(|it| it.contains(&option)), is_added, "{files:?}");
+    }
 }
 
 #[test]

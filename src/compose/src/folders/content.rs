@@ -1,0 +1,78 @@
+//! Which files of a project's folder count, by Git and the ignore files.
+
+use std::ffi::OsStr;
+use std::io::ErrorKind;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use meros_archive::Selection;
+
+use crate::files::read_text;
+use crate::project::Project;
+
+/// They only keep an empty folder in Git.
+const PLACEHOLDERS: [&str; 6] =
+    [".gitkeep", ".gitignore", ".keep", ".empty", ".placeholder", ".DS_Store"];
+
+/// What Git would take at `path`.
+pub(super) fn of_git(project: &Project, path: &Path) -> Selection {
+    let own = if path.starts_with(&project.directory) { &project.directory } else { path };
+    match own.ancestors().find(|it| it.join(".git").exists()) {
+        Some(top) => Selection::of_git(top).tracking(tracked(path).into_iter()),
+        None => Selection::of_git(own),
+    }
+}
+
+/// Without Git, only the patterns count.
+fn tracked(folder: &Path) -> Vec<PathBuf> {
+    // A checkout's settings could name a program for that.
+    let line = [
+        "-c",
+        "core.fsmonitor=false",
+        "ls-files",
+        "-z",
+        "--cached",
+        "--ignored",
+        "--exclude-standard",
+    ];
+    let listed = Command::new("git").args(line).current_dir(folder).output();
+    let listed = listed.map(|it| it.stdout).unwrap_or_default();
+    let names = listed.split(|byte| *byte == 0).filter(|it| !it.is_empty());
+    names.map(|it| folder.join(OsStr::from_bytes(it))).collect()
+}
+
+/// The files in a folder that no ignore file excludes.
+pub(super) fn files(project: &Project, path: &Path) -> Result<Vec<PathBuf>, String> {
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let list = |selection: Selection| match selection.list(path) {
+        // Only a container's root may read what it has written.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Vec::new()),
+        listed => listed.map_err(|error| error.to_string()),
+    };
+    let mut all = list(of_git(project, path))?;
+    all.retain(|it| !is_placeholder(it) && !path.join(it).is_dir());
+    // In a repository, Git knows better: builds often leave out the settings of other services.
+    let is_in_repository = project.directory.ancestors().any(|it| it.join(".git").exists());
+    // One that begins with `*` lists what a build needs, and says nothing of other folders.
+    let ignored = read_text(&project.directory.join(".dockerignore")).unwrap_or_default();
+    let mut of_docker = Selection::all(&project.directory);
+    let counts = !is_in_repository
+        && ignored.lines().all(|it| !matches!(it.trim(), "*" | "**"))
+        && of_docker.add_dockerignore(&ignored).is_ok();
+    if counts && !ignored.is_empty() && !all.is_empty() && list(of_docker)?.is_empty() {
+        all.clear();
+    }
+    Ok(all)
+}
+
+/// Whether a folder has anything, ignored or not.
+pub(super) fn has_any(folder: &Path) -> bool {
+    folder.read_dir().into_iter().flatten().flatten().any(|it| !is_placeholder(&it.path()))
+}
+
+fn is_placeholder(file: &Path) -> bool {
+    file.file_name().is_some_and(|name| PLACEHOLDERS.iter().any(|it| name == *it))
+}
