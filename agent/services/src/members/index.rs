@@ -263,7 +263,15 @@ impl Client<'_> {
         let group = self.member.names.first().and_then(|it| group_of(it));
         let in_group =
             group.and_then(|it| self.holders(Kind::Whole, &format!("{name}.{it}"), false));
-        in_group.or_else(|| self.first_of_kinds(name, false)).or_else(|| self.in_namespace(name))
+        let found = in_group.or_else(|| self.first_of_kinds(name, false));
+        found.or_else(|| self.in_namespace(name)).or_else(|| self.job(name))
+    }
+
+    /// The id of a job begins with its namespace, so `shop.report` is also `report.shop` and `report`.
+    fn job(&self, name: &str) -> Option<(Kind, &Holders)> {
+        let namespace = &*self.member.namespace;
+        let id = format!("{namespace}.{}", before(name, namespace).unwrap_or(name));
+        self.holders(Kind::Whole, &id, false).filter(|it| !it.1.keys().any(Service::is_app))
     }
 
     /// A job is in no group of apps, so it gets the names at the top of its namespace.

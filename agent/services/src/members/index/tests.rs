@@ -119,6 +119,13 @@ fn groups_in_the_default_network_keep_their_short_names_apart() {
 }
 
 #[test]
+fn a_job_of_a_namespace_has_the_names_that_an_app_would_have() {
+    let job = Member { app: "shop.report".into(), ..member(3, "shop", "default", "shop.report") };
+    let members = [member(2, "shop", "default", "web.shop"), job];
+    check(&cluster(&members, &[]).1, &[(2, "report", &[3]), (2, "report.shop", &[3])]);
+}
+
+#[test]
 fn in_a_shared_network_the_service_of_the_own_group_has_a_name_alone() {
     let names = ["web.shop", "db.shop db.edge", "db.blog db.edge", "proxy.gate"];
     let members = Vec::from_iter((2..).zip(names).map(|(n, it)| member(n, "default", "edge", it)));
