@@ -39,6 +39,8 @@ pub const STREAM_ID: Phrase = Phrase(&["stream ID", "Stream-Id"]);
 
 /// The heading of Marathon's list of faulty fields.
 pub const NOT_VALID: Phrase = Phrase(&["Object is not valid"]);
+/// The same, for fields of a wrong type or form.
+pub const NOT_READABLE: Phrase = Phrase(&["Invalid JSON"]);
 /// The refusal of an app, pod or group by Marathon: another one has its id.
 pub const ID_TAKEN: Phrase =
     Phrase(&["already exists.", "may not have the same identifier", "may not share the same id"]);

@@ -179,7 +179,7 @@ async fn what_goes_wrong_is_said_with_what_to_do_next_and_ends_with_1() {
         (&["app", "deploy", &unnamed], vec!["unnamed.json: app 1 has no id"]),
         (
             &["app", "deploy", &invalid],
-            vec!["Invalid JSON", "invalid.json: /x: /cpus: must be a number"],
+            vec!["this setting needs a change", "invalid.json: /x: /cpus: must be a number"],
         ),
         (
             &["app", "scale", "stuck", "2"],

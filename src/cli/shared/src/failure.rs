@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use meros_draft::Mistake;
 use meros_proto::error_code::ErrorCode;
-use meros_proto::phrase::NOT_VALID;
+use meros_proto::phrase::{NOT_READABLE, NOT_VALID};
 use meros_sdk::http::{HttpError, StatusCode};
 use serde_json::Value;
 
@@ -68,7 +68,8 @@ impl Failure {
             Value::Array(details) => failure.faults = details.iter().map(Fault::read).collect(),
             _ => {}
         }
-        if NOT_VALID.begins(&failure.what) && !failure.faults.is_empty() {
+        let is_heading = NOT_VALID.begins(&failure.what) || NOT_READABLE.begins(&failure.what);
+        if is_heading && !failure.faults.is_empty() {
             failure.what = match failure.faults.len() {
                 1 => "this setting needs a change:".to_owned(),
                 count => format!("{count} settings need a change:"),
