@@ -66,6 +66,7 @@ class Files(WithDatabase):
             self.export()
             self.keep_namespaces_apart()
             self.rename_and_try_a_canary()
+            self.correct_mistakes()
             self.prune()
             self.follow_the_readme()
             self.run_a_command_of_a_stopped_project()
@@ -187,6 +188,29 @@ class Files(WithDatabase):
             self.assertIn("waits for approval", apply(app("next", more="instances: 2, rollout: {steps: [1]}")))
         apply("[]")
         self.assertNotIn("next", meros(self.three, "apps -q"))
+
+    def correct_mistakes(self):
+        def apply(text, options=""):
+            file = self.write("../few.yaml", text)
+            return meros(self.three, f"apply -f {file} --set few --prune --monitor 0s {options or '--timeout 1m'} 2>&1")
+
+        app = "{id: %s, cmd: sleep 999, container: {docker: {image: busybox}}, taskKillGracePeriodSeconds: 0, %s}"
+        config = "{kind: config, name: %s, spec: {text: x}}"
+        uses = "env: {A: {secret: a}}, secrets: {a: {source: 'config:used'}}"
+        with self.assertRaisesRegex(AssertionError, "nowhere"):
+            apply(f"[{app % ('never', '')}, {{kind: backup, name: b, spec: {{destination: nowhere, volumes: [data]}}}}]")
+        meros(self.three, "app run --name never --monitor 0s --stop-grace-period 0s busybox sleep 999")
+        with self.assertRaisesRegex(AssertionError, "not as requested"):
+            apply(app % ("user", "constraints: [[hostname, IS, typo]]"), "--timeout 2s")
+        apply(f"[{app % ('user', uses)}, {app % ('again', '')}, {config % 'used'}, {config % 'again'}]")
+        meros(self.three, "app remove again --yes")
+        meros(self.three, "app run --name again --monitor 0s --stop-grace-period 0s busybox sleep 999")
+        self.three.run(f"{MEROS} config remove again --yes; echo mine | {MEROS} config create again -")
+        self.assertIn("config shop/used is no longer in the files, but stays", apply(app % ("user", uses)))
+        apply("[]")
+        self.assertEqual(meros(self.three, "config cat again"), "mine\n")
+        self.assertEqual(re.findall("again|never|user", meros(self.three, "apps -q")), ["again", "never"])
+        self.three.run(f"{MEROS} app remove again never --yes; {MEROS} config remove again --yes")
 
     def prune(self):
         meros(self.three, "network create by-hand")

@@ -32,6 +32,9 @@ pub struct Change {
     /// `meros deploy` prints the addresses of all its apps itself, and quotes those that have failed.
     #[arg(skip)]
     pub is_of_deploy: bool,
+    /// It makes the apps equal to files, and so replaces a deployment of theirs that can't go on.
+    #[arg(skip)]
+    pub is_of_files: bool,
     /// Fail if the app isn't as requested after this time, such as 5m. The deployment continues
     #[arg(long, value_name = "TIME", value_parser = spans::parse_typed)]
     timeout: Option<Duration>,
@@ -74,6 +77,7 @@ impl Change {
             no_wait: false,
             is_quiet: false,
             is_of_deploy: false,
+            is_of_files: false,
             timeout,
             monitor,
             confirmation,
@@ -121,9 +125,12 @@ impl Change {
         Self { force: false, ..self }
     }
 
-    pub async fn make(self, request: ChangeRequest<'_>) -> Result<(), Failure> {
+    pub async fn make(mut self, request: ChangeRequest<'_>) -> Result<(), Failure> {
         let ChangeRequest { method, path, body, apps, name_field } = request;
         let marathon = Api::marathon(&self.cluster.marathon);
+        if self.is_of_files && !self.force {
+            self.force = super::deployments::are_held_up(&marathon, &apps).await;
+        }
         if self.force {
             super::removal::confirm_override(&marathon, self.confirmation, &apps).await?;
         }

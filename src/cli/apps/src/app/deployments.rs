@@ -196,3 +196,20 @@ async fn list(quiet: Quiet, Listing { cluster, format, .. }: Listing) -> Result<
     table.print_unless(quiet, "no deployments are running");
     Ok(())
 }
+
+/// Whether `apps` have deployments that concern no other app, and each has instances that wait for a place.
+pub(super) async fn are_held_up(marathon: &Api, apps: &[String]) -> bool {
+    // If these can't be read, the change itself reports the lock.
+    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
+    let is_own = |id: &str| apps.iter().any(|it| it == id);
+    let locks = Vec::from_iter(items(&running).filter(|it| affected(it).any(is_own)));
+    if locks.is_empty() || !locks.iter().all(|it| affected(it).all(is_own)) {
+        return false;
+    }
+    let queue: Value = marathon.get("/v2/queue").await.unwrap_or_default();
+    let waits = |id: &str| {
+        let mut all = items(&queue["queue"]).filter(|it| it["count"].as_u64() > Some(0));
+        all.any(|it| it["app"]["id"] == id || it["pod"]["id"] == id)
+    };
+    locks.iter().all(|it| affected(it).any(waits))
+}

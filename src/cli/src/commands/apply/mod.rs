@@ -13,6 +13,7 @@ mod prune;
 pub(super) mod set;
 mod uses;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use futures_util::future::{join, join_all};
@@ -31,6 +32,7 @@ use self::files::Contents;
 use self::objects::Planned;
 use self::prune::{Phase, Pruning};
 use self::set::{Item, Set};
+use self::uses::Use;
 use super::compose::applied::{AppliedProject, Options};
 
 /// As in diff(1), where 1 means that there are differences.
@@ -98,9 +100,11 @@ struct Plan<'a> {
     pruning: Pruning,
 }
 
-pub(crate) async fn run(Flags { source, dry_run, change }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { source, dry_run, mut change }: Flags) -> Result<(), Failure> {
+    change.is_of_files = true;
     let plan = Plan::make(&source, &change).await?;
     print(&plan.changes(), change.format, dry_run);
+    plan.tell_of_hidden_values();
     if dry_run { Ok(()) } else { plan.carry_out().await }
 }
 
@@ -148,15 +152,13 @@ impl<'a> Plan<'a> {
             set: None,
             pruning: Pruning::default(),
         };
+        let of_projects = plan.projects.iter().map(AppliedProject::definitions);
+        let wanted = uses::of(&plan.workloads.definitions().chain(of_projects).collect());
+        plan.warn_of_likely_mistakes(&wanted);
         if let Some(name) = &source.set {
             let set = Set::read(name, plan.items(), addresses, source.adopt).await?;
             if source.prune {
-                let definitions = plan
-                    .workloads
-                    .definitions()
-                    .chain(plan.projects.iter().map(AppliedProject::definitions));
-                plan.pruning =
-                    Pruning::plan(&set, uses::of(&definitions.collect()), source.volumes).await?;
+                plan.pruning = Pruning::plan(&set, wanted, source.volumes).await?;
             }
             plan.set = Some(set);
         }
@@ -173,6 +175,36 @@ impl<'a> Plan<'a> {
             previews => plan.previews = Some(previews?),
         }
         Ok(plan)
+    }
+
+    fn warn_of_likely_mistakes(&self, wanted: &BTreeSet<Use>) {
+        if let Some(current) = namespace::current() {
+            let ids = self.workloads.app_ids().into_iter();
+            for id in ids.filter(|it| it.split('/').nth(1) != Some(current)) {
+                warnings::warn(&format!(
+                    "{id} is outside the namespace {current}: its id begins with /"
+                ));
+            }
+        }
+        let defined =
+            BTreeSet::from_iter(self.objects.iter().filter_map(|it| Use::of_object(&it.key)));
+        for missing in wanted.difference(&defined) {
+            if let Use::Secret(name) = missing
+                && defined.contains(&Use::Config(name.clone()))
+            {
+                warnings::warn(&format!(
+                    "{name} is named as a secret; the config is `config:{name}`"
+                ));
+            }
+        }
+    }
+
+    fn tell_of_hidden_values(&self) {
+        if self.objects.iter().any(Planned::is_sent_uncompared) {
+            errln!(
+                "the files' secrets and credentials can't be compared, and are sent in any case"
+            );
+        }
     }
 
     fn items(&self) -> Vec<Item> {
@@ -205,7 +237,12 @@ impl<'a> Plan<'a> {
     fn options_for(&self, project: &AppliedProject) -> Options<'_> {
         let is_own =
             self.set.as_ref().is_some_and(|it| it.owns(&Item::Project(project.id().to_owned())));
-        Options { prunes: self.source.prune && is_own, ..self.source.options(self.change) }
+        let is_foreign = self.set.is_some() && !is_own;
+        Options {
+            is_foreign,
+            prunes: self.source.prune && is_own,
+            ..self.source.options(self.change)
+        }
     }
 
     fn changes(&self) -> Vec<previews::Change> {
@@ -216,7 +253,15 @@ impl<'a> Plan<'a> {
             .collect()
     }
 
+    /// Also after a failure, the set's record says what it has really created.
     async fn carry_out(mut self) -> Result<(), Failure> {
+        let result = self.change_cluster().await;
+        let Some(set) = &mut self.set else { return result };
+        let addresses = (&self.change.cluster, &self.source.batch);
+        result.and(set.settle(self.pruning.ceded(), addresses).await)
+    }
+
+    async fn change_cluster(&mut self) -> Result<(), Failure> {
         let (source, change) = (self.source, self.change);
         let master = &change.cluster.master;
         self.pruning.confirm(change)?;
@@ -256,11 +301,7 @@ impl<'a> Plan<'a> {
         projects.into_iter().fold(apps, Result::and)?;
         self.pruning.remove_apps(Phase::AfterSuccessors, &source.options(change)).await?;
         jobs_removed?;
-        self.pruning.remove_objects(master).await?;
-        match &mut self.set {
-            Some(set) => set.forget(self.pruning.released()).await,
-            None => Ok(()),
-        }
+        self.pruning.remove_objects(master).await
     }
 }
 
@@ -271,6 +312,7 @@ impl Source {
             batch: &self.batch,
             is_strict: self.strict,
             prunes: self.prune,
+            is_foreign: false,
             deletes_data: self.volumes,
         }
     }

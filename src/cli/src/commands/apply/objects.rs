@@ -77,7 +77,7 @@ pub(super) async fn store(all: &[Planned], master: &str) -> Result<bool, Failure
     let mut has_new_values = false;
     for object in all {
         let Planned { kind, key, labels, spec, source, stored, change } = object;
-        if change.is_none() && !kinds::visible(kind.name, spec.clone()).1 {
+        if change.is_none() && !object.is_sent_uncompared() {
             continue;
         }
         // The masters change the status of a stored one, and with it its version.
@@ -129,6 +129,9 @@ impl Planned {
             && (kind.normalize)(value["spec"].clone()).is_err()
         {
             return Err(at("spec", "give either `text` or `data`, in quotes".to_owned()));
+        }
+        if !value["name"].is_string() {
+            return Err(at("name", "an object needs a `name`, as text".to_owned()));
         }
         source.resolve_units(kind.name, &mut value)?;
         let Document { name, namespace, labels, spec } =
@@ -213,6 +216,10 @@ impl Planned {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn is_sent_uncompared(&self) -> bool {
+        self.change.is_none() && kinds::visible(self.kind.name, self.spec.clone()).1
     }
 
     fn has_value(&self) -> bool {

@@ -16,7 +16,6 @@ use meros_cli_tasks::job::job_path;
 use meros_draft::json::items;
 use meros_objects::Spec;
 use meros_objects::kinds::namespace::Namespace;
-use meros_objects::kinds::network::Network;
 use meros_objects::kinds::volume::Volume;
 use meros_sdk::http::Method;
 use serde_json::Value;
@@ -61,7 +60,8 @@ impl Pruning {
                 "another set has it"
             } else if matches!(item, Item::Object(key) if key.kind == Namespace::KIND.name) {
                 "`meros namespace remove` removes it with all that it has"
-            } else if use_of(item).is_some_and(|it| plan.wanted.contains(&it)) {
+            } else if matches!(item, Item::Object(key) if Use::of_object(key).is_some_and(|it| plan.wanted.contains(&it)))
+            {
                 "an app or a job of the files uses it"
             } else if has_data(item, definition) && !deletes_data {
                 "--volumes removes it with its data"
@@ -81,9 +81,8 @@ impl Pruning {
         self.going.iter().map(|(item, _)| previews::Change::new(&item.to_string(), "remove", None))
     }
 
-    /// What the set no longer has afterwards.
-    pub(super) fn released(&self) -> impl Iterator<Item = &Item> {
-        self.going.iter().map(|it| &it.0).chain(&self.ceded)
+    pub(super) fn ceded(&self) -> &[Item] {
+        &self.ceded
     }
 
     pub(super) fn confirm(&self, change: &Change) -> Result<(), Failure> {
@@ -97,9 +96,8 @@ impl Pruning {
 
     /// The apps and projects that are removed in `phase`.
     pub(super) fn apps(&self, phase: Phase) -> impl Iterator<Item = &(Item, Value)> {
-        let is_in_the_way = |definition| {
-            uses::of(definition).intersection(&self.wanted).any(|it| !matches!(it, Use::Network(_)))
-        };
+        let is_in_the_way =
+            |definition| uses::of(definition).intersection(&self.wanted).any(Use::is_exclusive);
         let all =
             self.going.iter().filter(|(item, _)| matches!(item, Item::App(_) | Item::Project(_)));
         all.filter(move |(_, definition)| {
@@ -152,14 +150,6 @@ impl Pruning {
             result = result.and(objects.delete_once_released(&key.name, deadline).await);
         }
         result.map_err(|it| it.hint("the files are applied, and the next --prune tries again"))
-    }
-}
-
-fn use_of(item: &Item) -> Option<Use> {
-    match item {
-        Item::Object(key) if key.kind == Network::KIND.name => Some(Use::Network(key.name.clone())),
-        Item::Object(key) if key.kind == Volume::KIND.name => Some(Use::Volume(key.name.clone())),
-        _ => None,
     }
 }
 

@@ -3,12 +3,13 @@
 //! Its record is a config of the current namespace. So it needs no further right, is in backups, and restarts no task, as a
 //! label on an app would. The namespace's deployers can change it, so it counts only for what that namespace has.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use meros_api::apps::Revisions;
 use meros_cli_objects::namespace::Addresses;
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::app_ids::absolute_id;
+use meros_cli_shared::cluster::app_ids::{absolute_id, path_in};
 use meros_cli_shared::cluster::found::Found;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::statuses::Kind;
@@ -44,6 +45,9 @@ struct Record {
     created: BTreeSet<Item>,
     /// What its files define, but existed before. No other set removes that.
     used: BTreeSet<Item>,
+    /// When the created apps and objects came to be, by their titles. A later one of the same name is somebody else's.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    since: BTreeMap<String, String>,
 }
 
 pub(super) struct Set {
@@ -73,13 +77,23 @@ impl Set {
         let key = Key::of::<Config>(namespace::name(), &format!("meros-set.{name}"));
         let config = Objects::beside(&master, Config::KIND, &key).find(&key.name).await?;
         let stored = config.as_ref().map(Record::of).transpose()?.unwrap_or_default();
-        let (defined, mut record) = (BTreeSet::from_iter(defined), Record::default());
-        let mut abandoned = Vec::new();
+        let (defined, mut abandoned) = (BTreeSet::from_iter(defined), Vec::new());
+        let mut record = Record { since: stored.since.clone(), ..Record::default() };
         for item in stored.created.difference(&defined).filter(|it| it.is_in(&key.namespace)) {
-            if let Some(definition) = item.read(addresses).await? {
-                record.created.insert(item.clone());
-                abandoned.push((item.clone(), definition));
+            let Some(definition) = item.read(addresses).await? else { continue };
+            let title = item.to_string();
+            if let (Some(own), Some(found)) =
+                (stored.since.get(&title), item.since(addresses).await?)
+                && *own != found
+            {
+                errln!(
+                    "warning: {} stays: the set's was removed, and this is another",
+                    escape(&title)
+                );
+                continue;
             }
+            record.created.insert(item.clone());
+            abandoned.push((item.clone(), definition));
         }
         for item in stored.used.difference(&defined) {
             errln!(
@@ -121,7 +135,7 @@ impl Set {
                 let config =
                     Objects::beside(&self.master, Config::KIND, &key).get(&key.name).await?;
                 // Another team's mistake must not stop this set.
-                let Record { created, used } = Record::of(&config).unwrap_or_default();
+                let Record { created, used, .. } = Record::of(&config).unwrap_or_default();
                 all.extend(created.into_iter().chain(used).filter(|it| it.is_in(&key.namespace)));
             }
         }
@@ -142,12 +156,27 @@ impl Set {
         Ok(())
     }
 
-    pub(super) async fn forget(
+    /// Forgets what another set has now, what was removed, and what a failure has kept from being created.
+    pub(super) async fn settle(
         &mut self,
-        items: impl Iterator<Item = &Item>,
+        ceded: &[Item],
+        addresses: Addresses<'_>,
     ) -> Result<(), Failure> {
-        for item in items {
-            self.record.created.remove(item);
+        // The run has ended before its first change.
+        if self.record != self.stored {
+            return Ok(());
+        }
+        self.record.since.clear();
+        for item in std::mem::take(&mut self.record.created) {
+            if ceded.contains(&item) {
+                continue;
+            }
+            let (title, since) = (item.to_string(), item.since(addresses).await?);
+            if since.is_some() || item.read(addresses).await?.is_some() {
+                let since = since.or_else(|| self.stored.since.get(&title).cloned());
+                self.record.since.extend(since.map(|it| (title, it)));
+                self.record.created.insert(item);
+            }
         }
         self.store().await
     }
@@ -199,16 +228,34 @@ impl Item {
                 let services = applied::services(cluster, &batch.api(), id).await?;
                 Ok((!services.is_empty()).then(|| services.into()))
             }
-            Self::Object(key) => {
-                let objects = Objects::beside(
-                    &cluster.master,
-                    kinds::find(&key.kind).map_err(Failure::new)?,
-                    key,
-                );
-                Ok(objects.find(&key.name).await?.map(|it| it.spec))
-            }
+            Self::Object(key) => Ok(find(&cluster.master, key).await?.map(|it| it.spec)),
         }
     }
+
+    /// When it was created. Of an app, Marathon knows that as long as it keeps the first revision.
+    async fn since(&self, (cluster, _): Addresses<'_>) -> Result<Option<String>, Failure> {
+        match self {
+            Self::App(id) => {
+                let path = path_in("revisions", id);
+                match Api::marathon(&cluster.marathon).get(&path).await {
+                    Ok(Revisions { revisions, .. }) => Ok(revisions
+                        .into_iter()
+                        .find(|it| it.revision == 1)
+                        .map(|it| it.created_at)),
+                    Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(None),
+                    Err(failure) => Err(failure),
+                }
+            }
+            Self::Object(key) => Ok(find(&cluster.master, key).await?.map(|it| it.created)),
+            Self::Job(_) | Self::Project(_) => Ok(None),
+        }
+    }
+}
+
+async fn find(master: &str, key: &Key) -> Result<Option<Object>, Failure> {
+    Objects::beside(master, kinds::find(&key.kind).map_err(Failure::new)?, key)
+        .find(&key.name)
+        .await
 }
 
 impl fmt::Display for Item {

@@ -2,9 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use meros_cli_shared::cluster::namespace;
 use meros_draft::json::{items, text};
+use meros_objects::kinds::network::Network;
+use meros_objects::kinds::secret::{Config, Secret};
+use meros_objects::kinds::volume::Volume;
+use meros_objects::{Key, Spec};
 use meros_proto::labels::{PUBLISH, PUBLISH_LOCAL};
-use serde_json::Value;
+use meros_secrets::{Reference, Store};
+use serde_json::{Map, Value};
 
 /// Without its namespace, so two that are equal may still be different things.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +19,36 @@ pub(super) enum Use {
     Port(u64),
     Volume(String),
     Network(String),
+    Secret(String),
+    Config(String),
+}
+
+impl Use {
+    pub(super) fn of_object(key: &Key) -> Option<Self> {
+        let name = key.name.clone();
+        match key.kind.as_str() {
+            kind if kind == Network::KIND.name => Some(Self::Network(name)),
+            kind if kind == Volume::KIND.name => Some(Self::Volume(name)),
+            kind if kind == Secret::KIND.name => Some(Self::Secret(name)),
+            kind if kind == Config::KIND.name => Some(Self::Config(name)),
+            _ => None,
+        }
+    }
+
+    /// Whether only one app can have it at a time.
+    pub(super) fn is_exclusive(&self) -> bool {
+        matches!(self, Self::Port(_) | Self::Volume(_))
+    }
+
+    fn of_secret(entry: &Value) -> Option<Self> {
+        let reference: Reference = entry["source"].as_str()?.parse().ok()?;
+        let name = reference.name_in(namespace::name());
+        match reference.store {
+            Store::Secret => Some(Self::Secret(name)),
+            Store::Config => Some(Self::Config(name)),
+            Store::External(_) => None,
+        }
+    }
 }
 
 /// Also takes lists of definitions.
@@ -30,6 +66,10 @@ pub(super) fn of(definition: &Value) -> BTreeSet<Use> {
             "external" => all.extend([Use::Volume(name(value))]),
             "network" => all.extend([Use::Network(name(value))]),
             "networks" => all.extend(items(value).map(name).map(Use::Network)),
+            "secrets" => {
+                let named = value.as_object().into_iter().flat_map(Map::values);
+                all.extend(named.chain(items(value)).filter_map(Use::of_secret));
+            }
             "env" | "healthChecks" | "tasks" => {}
             _ => all.extend(of(value)),
         }

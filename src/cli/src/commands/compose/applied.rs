@@ -20,11 +20,14 @@ pub(crate) struct AppliedProject {
     report: Report,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Options<'a> {
     pub(crate) change: &'a Change,
     pub(crate) batch: &'a BatchAddress,
     pub(crate) is_strict: bool,
     pub(crate) prunes: bool,
+    /// The set didn't create the project.
+    pub(crate) is_foreign: bool,
     pub(crate) deletes_data: bool,
 }
 
@@ -89,7 +92,9 @@ impl AppliedProject {
         // The preview has printed them.
         report.warnings.retain(|_| flags.dry_run);
         super::finish(report, options.is_strict)?;
-        Box::pin(up::run(stack, running, &batch, &UpFlags::pruning_if(options.prunes), flags)).await
+        let mut up = UpFlags::pruning_if(options.prunes);
+        up.needs_adoption = options.is_foreign;
+        Box::pin(up::run(stack, running, &batch, &up, flags)).await
     }
 }
 

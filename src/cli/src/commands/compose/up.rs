@@ -57,6 +57,9 @@ pub(super) struct UpFlags {
     /// Send the project's mounted files, and make volumes of its data folders, as `meros deploy` does
     #[arg(long)]
     pub(super) send_files: bool,
+    /// In `meros apply`, --prune alone wouldn't remove its services.
+    #[arg(skip)]
+    pub(super) needs_adoption: bool,
     #[arg(skip)]
     pub(super) build_options: meros_cli_images::build::Options,
 }
@@ -104,7 +107,7 @@ pub(super) async fn run(
         )));
     }
     check_owners(&marathon, &stack, &before).await?;
-    let removals = removals(&stack, &before, up.prune, &flags)?;
+    let removals = removals(&stack, &before, up, &flags)?;
     let (cluster, sources) = (&flags.change.cluster.clone(), std::mem::take(&mut stack.sources));
     let unsent = Unsent::read(cluster, &sources, &up.build_options, &mut stack).await?;
     if flags.dry_run && !flags.hides_changes {
@@ -246,7 +249,7 @@ fn is_wanted(stack: &Stack, member: &Value) -> bool {
 fn removals<'a>(
     stack: &Stack,
     before: &'a Running,
-    prune: bool,
+    &UpFlags { prune, needs_adoption, .. }: &UpFlags,
     flags: &ChangeFlags,
 ) -> Result<Vec<Removal<'a>>, Failure> {
     let apps = stack.apps.iter().map(|app| text(&app.get("labels")[COMPOSE_SERVICE]));
@@ -265,7 +268,8 @@ fn removals<'a>(
     let staying = items(&apps).chain(jobs).chain(unchanged);
     super::orphans::warn_of_left_volumes(&going, staying);
     for orphan in orphans {
-        errln!("warning: {} is no longer in the files; --prune removes it", text(&orphan["id"]));
+        let options = if needs_adoption { "--adopt with --prune" } else { "--prune" };
+        errln!("warning: {} is no longer in the files; {options} removes it", text(&orphan["id"]));
     }
     Ok(flags.removals(going.into_iter()))
 }

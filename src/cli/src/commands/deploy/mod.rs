@@ -49,7 +49,7 @@ pub(crate) struct Flags {
 }
 
 pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
-    flags.change.is_of_deploy = true;
+    (flags.change.is_of_deploy, flags.change.is_of_files) = (true, true);
     let change = flags.change.clone();
     let shows_addresses = !flags.dry_run && change.waits() && !change.format.is_data();
     let is_yaml = |file: &PathBuf| file.extension().is_some_and(|it| it == "yml" || it == "yaml");
