@@ -139,8 +139,28 @@ pub(crate) fn restore_into(
     let key = key_file.map(read_key).transpose()?;
     let invalidated = as_owner_of(work_dir, || backup::restore(work_dir, &copy, key.as_ref()))?
         .map_err(|error| failed(&error))?;
+    restore_blobs(work_dir, &backup::blobs_beside(file));
     outln!("{PAUSED}; in a drill, leave them paused");
     Ok(invalidated)
+}
+
+/// The cluster works without them, and `meros status` then lists the images that are lost.
+fn restore_blobs(work_dir: &Path, folder: &Path) {
+    let mut count = 0;
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let restored = fs::File::open(&path).and_then(|saved| {
+            as_owner_of(work_dir, || backup::restore_blob(work_dir, &name, saved))
+                .map_err(|failure| io::Error::other(failure.to_string()))?
+        });
+        match restored {
+            Ok(()) => count += 1,
+            Err(error) => errln!("warning: {} isn't restored: {error}", path.display()),
+        }
+    }
+    if count > 0 {
+        outln!("{count} parts of images and sent files are restored from {}", folder.display());
+    }
 }
 
 /// Runs `work` as the owner of a work directory, if this is root. The master couldn't open root's files.

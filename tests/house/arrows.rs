@@ -226,6 +226,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "meros-access",
             "meros-api",
+            "meros-master-blobs",
             "meros-master-core",
             "meros-master-secrets",
             "meros-master-term",

@@ -31,6 +31,8 @@ use meros_master_term::{objects, trust};
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::work_dir::{WorkDir, WorkDirError};
 
+pub use meros_master_blobs::saved::restore as restore_blob;
+
 pub use self::recovery_key::{Recipient, RecoveryKey};
 
 const MAGIC: &[u8] = b"MEROSCPY";
@@ -168,6 +170,11 @@ fn put_parts(parts: impl IntoIterator<Item = Bytes>, out: &mut Vec<u8>) {
         out.extend((part.len() as u64).to_le_bytes());
         out.extend_from_slice(&part);
     }
+}
+
+/// The folder with the images and sent files of the backup in `file`.
+pub fn blobs_beside(file: &Path) -> PathBuf {
+    file.with_added_extension("blobs")
 }
 
 /// Checks a backup's integrity, which needs no key.

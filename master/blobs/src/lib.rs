@@ -26,6 +26,7 @@ mod uploads;
 pub mod collection;
 mod copies;
 mod references;
+pub mod saved;
 
 mod digest;
 mod download;

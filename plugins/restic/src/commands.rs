@@ -47,7 +47,7 @@ impl Restic {
         let tags = new.tags.join(",");
         let arguments = ["backup", "--json", "--host", &new.volume, "--tag", &tags, "--", name];
         let began = SystemTime::now();
-        let output = self.output(parent, &arguments, &[]).await?;
+        let output = self.output(parent, &arguments).await?;
         let saved = summary(&output)?;
         if !output.status.success()
             && let Err(why) = check_only_deleted_are_missing(parent, &output, began).await
@@ -57,18 +57,22 @@ impl Restic {
         Ok(saved)
     }
 
-    /// Makes a snapshot of one file.
-    pub async fn save_file(
+    /// Makes a snapshot of these entries of `folder`. A new hard link to a file isn't taken for a change.
+    pub async fn save_entries(
         &self,
         new: &Snapshot,
-        name: &str,
-        data: &[u8],
+        folder: &Path,
+        names: &[&str],
     ) -> Result<Saved, String> {
-        let (tags, file) = (new.tags.join(","), format!("--stdin-filename={name}"));
-        let arguments =
-            ["backup", "--json", "--host", &new.volume, "--tag", &tags, "--stdin", &file];
-        let output = self.output(Path::new("/"), &arguments, data).await?;
-        if output.status.success() { summary(&output) } else { Err(complaint(&output)) }
+        let tags = new.tags.join(",");
+        let options =
+            ["backup", "--json", "--ignore-inode", "--host", &new.volume, "--tag", &tags, "--"];
+        let output = self.output(folder, &[&options, names].concat()).await?;
+        let saved = summary(&output)?;
+        match output.status.success() {
+            true => Ok(saved),
+            false => Err(self.discard(&saved, complaint(&output)).await),
+        }
     }
 
     /// Removes a snapshot that must not be restored. Returns `why`, with a failure of that.
@@ -126,11 +130,26 @@ impl Restic {
         // A lost host may have left a lock. A prune at the same time can only make this fail.
         let mut arguments = vec!["restore", "--no-lock", "--target=."];
         arguments.extend(has_holes.then_some("--sparse").into_iter().chain(["--", snapshot]));
-        let output = self.output(folder, &arguments, &[]).await?;
+        let output = self.output(folder, &arguments).await?;
         match output.status.success() {
             true => Ok(has_holes),
             false => Err(format!("{}; {AFTER_FAILED_RESTORE}", complaint(&output))),
         }
+    }
+
+    /// Writes one entry of a snapshot into `folder`.
+    pub async fn restore_entry(
+        &self,
+        snapshot: &str,
+        name: &str,
+        folder: &Path,
+    ) -> Result<(), String> {
+        let only = format!("--include=/{name}");
+        let output = self
+            .output(folder, &["restore", "--no-lock", "--target=.", &only, "--", snapshot])
+            .await?;
+        let failed = || format!("{}; {AFTER_FAILED_RESTORE}", complaint(&output));
+        output.status.success().then_some(()).ok_or_else(failed)
     }
 
     /// `unlock` removes the locks of this host's ended processes, and those that nobody has renewed for 30 minutes.

@@ -7,7 +7,7 @@ use std::{env, io};
 
 use meros_objects::Spec;
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::Command;
 
 use crate::Repository;
@@ -71,24 +71,16 @@ impl Restic {
 
     /// Returns what it has printed, if it succeeds.
     pub(crate) async fn run(&self, arguments: &[&str]) -> Result<Vec<u8>, String> {
-        let output = self.output(Path::new("/"), arguments, &[]).await?;
+        let output = self.output(Path::new("/"), arguments).await?;
         if output.status.success() { Ok(output.stdout) } else { Err(complaint(&output)) }
     }
 
-    pub(crate) async fn output(
-        &self,
-        folder: &Path,
-        arguments: &[&str],
-        input: &[u8],
-    ) -> Result<Output, String> {
+    pub(crate) async fn output(&self, folder: &Path, arguments: &[&str]) -> Result<Output, String> {
         let mut command = self.command();
         let running = async {
             let mut child = command.args(arguments).current_dir(folder).spawn()?;
-            let mut stdin = child.stdin.take().expect("it is piped");
-            // If it stops reading, its output says why.
-            let writing = async move { stdin.write_all(input).await.or(Ok(())) };
-            let ((), stdout, stderr) =
-                tokio::try_join!(writing, read(child.stdout.take()), read(child.stderr.take()))?;
+            let (stdout, stderr) =
+                tokio::try_join!(read(child.stdout.take()), read(child.stderr.take()))?;
             io::Result::Ok(Output { status: child.wait().await?, stdout, stderr })
         };
         running.await.map_err(|error| match error.kind() {
@@ -114,7 +106,7 @@ impl Restic {
             ("AWS_SECRET_ACCESS_KEY", credentials.secret_access_key),
             ("AWS_DEFAULT_REGION", destination.region.clone()),
         ]);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 }

@@ -85,3 +85,8 @@ pub(super) async fn of(backups: &Backups, key: &Key) -> Result<(Backup, Reposito
 pub(super) async fn on_this_host(term: &Term, repository: Repository) -> Result<Restic, String> {
     Restic::new(repository, &term.identity.work_dir.join("restic-cache")).await
 }
+
+/// Where a backup of the cluster is laid out or restored on trial. Its runs and verifications take turns.
+pub(super) fn scratch_of(term: &Term, name: &str) -> std::path::PathBuf {
+    term.identity.work_dir.join("restic-scratch").join(name)
+}

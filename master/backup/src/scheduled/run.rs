@@ -1,7 +1,9 @@
 //! One run of a backup. Its volumes take turns, so only one member of a database is quiesced at a time.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use meros_master_term::Term;
 use meros_master_term::objects::Transaction;
@@ -12,10 +14,13 @@ use meros_proto::spans;
 use meros_proto::time::Timestamp;
 use meros_restic::{Backup, Contents, Outcome, Policy, Repository, Work};
 use meros_runtime::clock::Clock;
+use meros_runtime::spawn::spawn_blocking;
+use meros_runtime::{private, whole_file};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
+use super::repository::CLUSTER_FILE;
 use super::schedule::RETRY_PAUSE;
 use super::{Backups, agents, plan_next_run, repository};
 
@@ -54,7 +59,7 @@ async fn save_all(backups: &Backups, key: &Key) -> Outcomes {
     let status = status.unwrap_or_default();
     if key.namespace.is_empty() {
         let policy = policy_of(&backup, &status, CLUSTER);
-        let saved = timeout(limit, save_cluster(term, policy, repository)).await;
+        let saved = timeout(limit, save_cluster(term, &key.name, policy, repository)).await;
         return Ok([(CLUSTER.to_owned(), saved.unwrap_or_else(late))].into());
     }
     let names = term.objects.read(|it| it.table.volumes_of_backup(&key.namespace, &backup));
@@ -117,6 +122,7 @@ async fn save_volume(
 
 async fn save_cluster(
     term: &Term,
+    name: &str,
     policy: Policy,
     repository: Repository,
 ) -> Result<Outcome, String> {
@@ -126,6 +132,7 @@ async fn save_cluster(
     }
     let cluster = term.masters.read_state(|it| it.state().cluster().map(|it| it.id.to_string()));
     let policy = Policy { created: cluster.ok().flatten(), ..policy };
+    let scratch = repository::scratch_of(term, name);
     let saving = async {
         let restic = repository::on_this_host(term, repository).await?;
         let history = restic.prepare(CLUSTER).await?;
@@ -133,10 +140,28 @@ async fn save_cluster(
         let (data, _) = made.map_err(|it| it.to_string())?;
         let new =
             history.next(&policy, Contents { bytes: data.len() as u64, is_unprepared: false });
-        let saved = restic.save_file(&new, repository::CLUSTER_FILE, &data).await?;
+        let (work_dir, folder) = (term.identity.work_dir.clone(), scratch.clone());
+        let laid_out = async { spawn_blocking(move || lay_out(&work_dir, &folder, &data)).await? };
+        laid_out.await.map_err(|error: io::Error| format!("{}: {error}", scratch.display()))?;
+        let blobs = crate::blobs_beside(CLUSTER_FILE.as_ref());
+        let saved =
+            restic.save_entries(&new, &scratch, &[CLUSTER_FILE, &blobs.to_string_lossy()]).await?;
         Ok(restic.conclude(history, &policy, new, saved).await)
     };
-    saving.await.map_err(|why: String| format!("on {}: {why}", term.identity.for_clients))
+    let saved = saving.await;
+    // It only takes space, and the next run removes it.
+    let _ = tokio::fs::remove_dir_all(&scratch).await;
+    saved.map_err(|why: String| format!("on {}: {why}", term.identity.for_clients))
+}
+
+/// The blobs come second, so that they cover all that the backup mentions. Blocks.
+fn lay_out(work_dir: &Path, folder: &Path, backup: &[u8]) -> io::Result<()> {
+    // An interrupted run may have left files.
+    let _ = fs::remove_dir_all(folder);
+    private::make_folder(folder)?;
+    let file = folder.join(CLUSTER_FILE);
+    whole_file::replace(&file, backup, 0o600)?;
+    meros_master_blobs::saved::link_all(work_dir, &crate::blobs_beside(&file))
 }
 
 fn error_of(outcomes: &Outcomes) -> Option<String> {

@@ -83,7 +83,7 @@ async fn verify_volume(
 
 /// The masters lack the recovery key, so they can check only that the encrypted file is whole.
 async fn verify_cluster(term: &Term, name: &str, repository: Repository) -> Result<Saved, String> {
-    let scratch = term.identity.work_dir.join("restic-scratch").join(name);
+    let scratch = repository::scratch_of(term, name);
     let failed = |error: std::io::Error| format!("{}: {error}", scratch.display());
     let verifying = async {
         let restic = repository::on_this_host(term, repository).await?;
@@ -92,7 +92,7 @@ async fn verify_cluster(term: &Term, name: &str, repository: Repository) -> Resu
         // An interrupted verification may have left a file.
         let _ = tokio::fs::remove_dir_all(&scratch).await;
         private::make_folder(&scratch).map_err(failed)?;
-        restic.restore(&latest.snapshot, &scratch).await?;
+        restic.restore_entry(&latest.snapshot, repository::CLUSTER_FILE, &scratch).await?;
         let file = tokio::fs::read(scratch.join(repository::CLUSTER_FILE)).await.map_err(failed)?;
         let checking = spawn_blocking(move || crate::check(&file).map(drop));
         let checked = checking.await.map_err(|panic| panic.to_string())?;
