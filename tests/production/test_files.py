@@ -192,7 +192,7 @@ class Files(WithDatabase):
     def correct_mistakes(self):
         def apply(text, options=""):
             file = self.write("../few.yaml", text)
-            return meros(self.three, f"apply -f {file} --set few --prune --monitor 0s {options or '--timeout 1m'} 2>&1")
+            return meros(self.three, f"apply -f {file} --set few --prune --monitor 0s {options or '--timeout 1m'}")
 
         app = "{id: %s, cmd: sleep 999, container: {docker: {image: busybox}}, taskKillGracePeriodSeconds: 0, %s}"
         config = "{kind: config, name: %s, spec: {text: x}}"
@@ -205,12 +205,13 @@ class Files(WithDatabase):
         apply(f"[{app % ('user', uses)}, {app % ('again', '')}, {config % 'used'}, {config % 'again'}]")
         meros(self.three, "app remove again --yes")
         meros(self.three, "app run --name again --monitor 0s --stop-grace-period 0s busybox sleep 999")
-        self.three.run(f"{MEROS} config remove again --yes; echo mine | {MEROS} config create again -")
-        self.assertIn("config shop/used is no longer in the files, but stays", apply(app % ("user", uses)))
+        self.three.run(f"{MEROS} config remove again; echo mine | {MEROS} config create again -")
+        apply(app % ("user", uses))
+        self.assertEqual(meros(self.three, "config cat used"), "x")
         apply("[]")
         self.assertEqual(meros(self.three, "config cat again"), "mine\n")
         self.assertEqual(re.findall("again|never|user", meros(self.three, "apps -q")), ["again", "never"])
-        self.three.run(f"{MEROS} app remove again never --yes; {MEROS} config remove again --yes")
+        self.three.run(f"{MEROS} app remove again never --yes; {MEROS} config remove again")
 
     def prune(self):
         meros(self.three, "network create by-hand")
