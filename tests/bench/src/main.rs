@@ -9,6 +9,7 @@
 mod allocate;
 mod batch;
 mod deploy;
+mod deploy_source;
 mod docker;
 mod event_streams;
 mod failover;
@@ -41,6 +42,7 @@ mod masters;
 mod namespace;
 mod requests;
 mod role;
+mod script;
 mod secured;
 
 mod client;
@@ -83,6 +85,8 @@ enum Bench {
     Batch(batch::Flags),
     /// Apps of Marathon on simulated agents: deployments, lists, events, restart
     Deploy(deploy::Flags),
+    /// From a changed line of source to its answer, and large pushes; needs root, skopeo, docker-registry and 25 GB of disk
+    DeploySource(deploy_source::Flags),
     /// A million instances on 10,000 simulated agents, compared with a tenth of both; needs 16 GB
     Scale(scale::Flags),
     /// Marathon: the latency of apps in a row, and the idle cost of apps that fit nowhere
@@ -133,6 +137,7 @@ impl Bench {
             Self::Allocate(_) => "allocate",
             Self::Batch(_) => "batch",
             Self::Deploy(_) => "deploy",
+            Self::DeploySource(_) => "deploy-source",
             Self::Scale(_) => "scale",
             Self::Placement(_) => "placement",
             Self::Docker(_) => "docker",
@@ -186,6 +191,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     match cli.bench {
         Bench::Allocate(flags) => allocate::run(&flags, &mut report),
         Bench::Deploy(flags) => deploy::run(&flags, &place, &mut report).await?,
+        Bench::DeploySource(flags) => deploy_source::run(&flags, &place, &mut report).await?,
         Bench::Scale(flags) => scale::run(&flags, &place, &mut report).await?,
         Bench::Placement(flags) => placement::run(&flags, &place, &mut report).await?,
         Bench::Batch(flags) => batch::run(&flags, &place, &mut report).await?,

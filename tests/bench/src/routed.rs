@@ -11,10 +11,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use crate::cluster::{Place, free_address};
+use crate::cluster::Place;
 use crate::report::{Report, milliseconds, since};
 use crate::requests::Caller;
-use crate::role::Role;
 use crate::secured;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -35,32 +34,8 @@ pub(crate) struct Flags {
 pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
     let mut cluster = secured::start_with(place, &["--usage-interval=1secs"]).await?;
     let _marathon = secured::marathon(place, &mut cluster).await?;
-    let work_dir = |role: &str| format!("--work-dir={}", cluster.dir.path().join(role).display());
-    let ([join, token], front) = (cluster.masters.for_agents(), free_address()?);
-    let images = format!("--docker-registry={}", flags.images.display());
-    let agent = [
-        "agent",
-        "--ip=127.0.0.1",
-        "--port=0",
-        "--access=cluster",
-        "--tls=require",
-        "--containerizers=mesos",
-        &images,
-        &join,
-        &token,
-        &work_dir("agent"),
-    ];
-    let _agent = Role::start(place.binary(), &agent)?.stopped_in_order();
-    let gateway = [
-        "gateway",
-        "--ip=127.0.0.1",
-        "--https-port=0",
-        "--status-address=127.0.0.1:0",
-        &format!("--http-port={}", front.port()),
-        &work_dir("gateway"),
-        &format!("--join={}", cluster.masters.invite(&cluster.http).await?),
-    ];
-    let _gateway = Role::start(place.binary(), &gateway)?;
+    let _agent = secured::agent_with_images(place, &cluster, &flags.images)?;
+    let (_gateway, front) = secured::gateway(place, &mut cluster).await?;
 
     let api = secured::admin(&cluster);
     report.add(milliseconds(

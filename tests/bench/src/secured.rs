@@ -1,6 +1,7 @@
 //! Clusters with `--access cluster`, and a team in them.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
@@ -76,22 +77,77 @@ pub(crate) async fn member(cluster: &Cluster) -> anyhow::Result<String> {
 
 /// Starts a Marathon that can be reached only through the masters.
 pub(crate) async fn marathon(place: &Place, cluster: &mut Cluster) -> anyhow::Result<Role> {
-    let (file, work_dir) = (cluster.dir.path().join("token"), cluster.dir.path().join("marathon"));
-    fs::write(&file, token(cluster, "marathon", "system-framework").await?)?;
+    let role = framework(place, cluster, "marathon").await?;
+    admin(cluster).until("/v2/deployments", "[]").await?;
+    Ok(role)
+}
+
+/// The same for the batch framework.
+pub(crate) async fn batch(place: &Place, cluster: &mut Cluster) -> anyhow::Result<Role> {
+    let role = framework(place, cluster, "batch").await?;
+    admin(cluster).until("/v1/batch/jobs", "[]").await?;
+    Ok(role)
+}
+
+async fn framework(place: &Place, cluster: &mut Cluster, name: &str) -> anyhow::Result<Role> {
+    let file = cluster.dir.path().join(format!("{name}.token"));
+    fs::write(&file, token(cluster, name, "system-framework").await?)?;
     let arguments = [
-        "marathon",
+        name,
         "--ip=127.0.0.1",
         "--access=cluster",
         "--tls=require",
-        "--mesos-authentication-principal=marathon",
+        &format!("--mesos-authentication-principal={name}"),
         &format!("--mesos-authentication-secret-file={}", file.display()),
         &format!("--port={}", free_address()?.port()),
-        &format!("--work-dir={}", work_dir.display()),
+        &work_dir(cluster, name),
         &format!("--join={}", cluster.masters.invite(&cluster.http).await?),
     ];
-    let role = Role::start(place.binary(), &arguments)?;
-    admin(cluster).until("/v2/deployments", "[]").await?;
-    Ok(role)
+    Role::start(place.binary(), &arguments)
+}
+
+/// Starts an agent that takes images from a folder.
+pub(crate) fn agent_with_images(
+    place: &Place,
+    cluster: &Cluster,
+    images: &Path,
+) -> anyhow::Result<Role> {
+    let [join, token] = cluster.masters.for_agents();
+    let arguments = [
+        "agent",
+        "--ip=127.0.0.1",
+        "--port=0",
+        "--access=cluster",
+        "--tls=require",
+        "--containerizers=mesos",
+        &format!("--docker-registry={}", images.display()),
+        &join,
+        &token,
+        &work_dir(cluster, "agent"),
+    ];
+    Ok(Role::start(place.binary(), &arguments)?.stopped_in_order())
+}
+
+/// Starts a gateway, and returns its address for HTTP too.
+pub(crate) async fn gateway(
+    place: &Place,
+    cluster: &mut Cluster,
+) -> anyhow::Result<(Role, SocketAddr)> {
+    let front = free_address()?;
+    let arguments = [
+        "gateway",
+        "--ip=127.0.0.1",
+        "--https-port=0",
+        "--status-address=127.0.0.1:0",
+        &format!("--http-port={}", front.port()),
+        &work_dir(cluster, "gateway"),
+        &format!("--join={}", cluster.masters.invite(&cluster.http).await?),
+    ];
+    Ok((Role::start(place.binary(), &arguments)?, front))
+}
+
+fn work_dir(cluster: &Cluster, role: &str) -> String {
+    format!("--work-dir={}", cluster.dir.path().join(role).display())
 }
 
 pub(crate) async fn token(cluster: &Cluster, path: &str, policy: &str) -> anyhow::Result<String> {

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
@@ -13,9 +12,10 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::cluster::{Place, free_address};
-use crate::report::{Figure, Must, Report, milliseconds, since};
+use crate::report::{Figure, Must, Report, milliseconds};
 use crate::requests::{Caller, medians};
 use crate::role::Role;
+use crate::script::shell;
 use crate::secured;
 
 /// Runs in the folder of the times. The volume is `$DATA`.
@@ -192,12 +192,4 @@ impl Bench {
             sleep(Duration::from_millis(50)).await;
         }
     }
-}
-
-/// Returns the milliseconds that it took.
-fn shell(folder: &Path, script: &str) -> anyhow::Result<f64> {
-    let began = Instant::now();
-    let ended = Command::new("sh").args(["-ec", script]).current_dir(folder).output()?;
-    ensure!(ended.status.success(), "{script}: {}", String::from_utf8_lossy(&ended.stderr));
-    Ok(since(began))
 }
