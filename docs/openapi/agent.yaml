@@ -61,6 +61,17 @@ paths:
       responses:
         '200': {description: The work has ended, content: {application/json: {schema: {}}}}
         default: {$ref: '#/components/responses/Error'}
+  /sessions/image-digest:
+    post:
+      operationId: askForDigest
+      summary: Look a tag up as a pull would. Only for the leading master, whose `/images/digest` users call
+      requestBody:
+        content:
+          application/json:
+            schema: {type: object, required: [image, confined], properties: {image: {type: string}, confined: {type: boolean}}}
+      responses:
+        '200': {description: As from the master, content: {application/json: {schema: {}}}}
+        default: {$ref: '#/components/responses/Error'}
   /sessions/upgrade:
     get:
       operationId: showInstallation

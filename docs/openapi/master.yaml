@@ -543,6 +543,18 @@ paths:
                   endangered: {type: array, items: {type: string}, description: Fewer than a majority of the servers have them}
                   silent_servers: {type: array, items: {type: string}}
         default: {$ref: '#/components/responses/Error'}
+  /images/digest:
+    get:
+      operationId: findDigest
+      summary: The digest that a task of the namespace would pull now for a tag of another registry. An agent asks that. It needs a deployer
+      parameters:
+        - {$ref: '#/components/parameters/namespace'}
+        - {name: image, in: query, required: true, schema: {type: string}, example: nginx}
+      responses:
+        '200':
+          description: It is null if the agent has the image in a directory
+          content: {application/json: {schema: {type: object, properties: {digest: {type: [string, 'null']}}}}}
+        default: {$ref: '#/components/responses/Error'}
   /images/import:
     post:
       operationId: importBlob

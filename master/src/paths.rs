@@ -55,6 +55,7 @@ meros_runtime::routes! {
         History = "/history",
         Hosts = "/hosts",
         ImagesCopies = "/images/copies",
+        ImagesDigest = "/images/digest",
         ImagesImport = "/images/import",
         ImagesPrune = "/images/prune",
         Masters = "/masters",

@@ -225,6 +225,7 @@ class Manual(unittest.TestCase):
         api("adoptDockerVolume", query="name=a&grant=a", refused=400)
         # It authenticates nobody.
         api("orderBackup", {}, refused=403)
+        api("askForDigest", {"image": "nginx", "confined": True}, refused=403)
         for name in ("copyOut", "copyIn", "connect"):
             api(name, query=f"id={executors[0]['container']}.session&path=stdout&port=80", refused=403)
         for name in ("exportVolume", "importVolume"):
@@ -259,6 +260,7 @@ class Manual(unittest.TestCase):
         api("listSnapshots", query="name=missing", refused=404)
         api("restoreVolume", {"volume": "shop"}, query="name=missing", refused=404)
         self.assertEqual(api("pruneBlobs", query="older_than=0s")["blobs"], 0)
+        api("findDigest", query="image=Bad%20Name", refused=400)
         api("importBlob", {"digest": "md5:0", "agent": agent, "path": "/a"}, refused=400)
         api("whoami")
         self.assertTrue(api("canI", query="right=view_apps")["allowed"])

@@ -19,10 +19,12 @@ from pathlib import Path
 from cluster import MEROS, PORT, SETUP, kill, wait_for, wait_until_ready
 from hosts import CLIENT, shell
 from load import Client
-from test_hosts import OPTIONS, WithDatabase
+from test_hosts import OPTIONS as USUAL_OPTIONS
+from test_hosts import WithDatabase
 from test_setup import eventually, meros, tasks
 
 IMAGES = Path(os.environ["MEROS_TEST_IMAGES"])
+OPTIONS = f"{USUAL_OPTIONS} --agent-flag insecure-registries={CLIENT}:5000"
 BLOBS = "/var/lib/meros/master/blobs-v1/sha256"
 DOCKERFILE = f"""FROM {CLIENT}:5000/busybox AS base
 RUN --mount=type=secret,id=key --mount=type=cache,target=/cache <<END
@@ -88,7 +90,7 @@ def digest_of(content):
 class WithMember(WithDatabase):
     def set_up_team(self, options=""):
         """The third server runs no tasks, and the member sends everything there."""
-        _, self.token = self.init(self.one)
+        _, self.token = self.init(self.one, OPTIONS)
         self.two.enable(SETUP, f"{MEROS} join {self.token} {OPTIONS}")
         self.three.enable(SETUP, f"{MEROS} join {self.token} {OPTIONS} --no-tasks")
         for host in (self.two, self.three):
@@ -287,6 +289,8 @@ class Deploy(WithMember):
             self.assertEqual(visitors.failures(0), [])
             self.deploy_a_dockerfile_alone()
             self.keep_what_services_write()
+            self.pin_a_tag_of_another_registry()
+            self.build_with_the_hosts_program()
 
     def serve_base_image(self):
         storage = {"filesystem": {"rootdirectory": str(self.lan.folder / "registry")}}
@@ -406,3 +410,44 @@ class Deploy(WithMember):
             meros(self.one, "app restart notes/notes --monitor 0s")
         logs = [it.run("cat /var/lib/notes/data/log 2>/dev/null || true") for it in (self.one, self.two, self.three)]
         self.assertEqual(sorted(logs), ["", "", "started\n" * 4])
+
+    def pin_a_tag_of_another_registry(self):
+        def move_tag(source):
+            target = f"docker://{CLIENT}:5000/tool:1"
+            self.laptop.run(f"skopeo copy --insecure-policy --dest-tls-verify=false docker-archive:{IMAGES}/{source}.tar {target}")
+
+        def has_redis():
+            return [bool(meros(self.one, f"exec {it} -- sh -c 'command -v redis-server || :'")) for it in tasks(self.one, "tools/tool")]
+
+        def deploy(hosts, options=""):
+            service = {"image": f"{CLIENT}:5000/tool:1", "entrypoint": "sleep 999", "stop_grace_period": "0s", "restart": "always"}
+            service["deploy"] = {"replicas": hosts, "placement": {"max_replicas_per_node": 1}, "update_config": {"order": "stop-first"}}
+            file = self.write("tools/compose.yaml", json.dumps({"services": {"tool": service}}))
+            meros(self.one, f"deploy -f {file} --monitor 0s --timeout 2m {options}")
+
+        move_tag("busybox")
+        deploy(1)
+        move_tag("redis")
+        deploy(2)
+        self.assertEqual(has_redis(), [False, False])
+        deploy(2, "--pull")
+        self.assertEqual(has_redis(), [True, True])
+        meros(self.one, "app rollback tools/tool --monitor 0s")
+        self.assertEqual(has_redis(), [False, False])
+
+    def build_with_the_hosts_program(self):
+        prefix = IMAGES.parent / "buildah"
+        for host in (self.one, self.two):
+            host.run(f"""mount -t tmpfs -o mode=755 bin /usr/local/bin; ln -s {prefix}/bin/buildah /usr/local/bin
+                mkdir -p /etc/containers; cp {prefix}/etc/containers/policy.json /etc/containers
+                printf '[[registry]]\\nlocation = "{CLIENT}:5000"\\ninsecure = true\\n' >/etc/containers/registries.conf
+                printf '[engine]\\nhelper_binaries_dir = ["/usr/local/bin"]\\n' >/etc/containers/containers.conf
+                ln -s /bin/true /usr/local/bin/netavark""")
+        steps = "RUN id -u >/builder && chown nobody /builder\nCMD sleep 999"
+        folder = self.write("own/Dockerfile", f"FROM {CLIENT}:5000/busybox\n{steps}").parent
+        meros(self.one, "image builder host")
+        self.assert_refused(self.one, f"deploy {folder}", "meros-task has no range in /etc/subuid")
+        for host in (self.one, self.two):
+            host.run("usermod --add-subuids 900000-965535 --add-subgids 900000-965535 meros-task")
+        meros(self.one, f"deploy {folder} --monitor 0s")
+        self.assertEqual(meros(self.one, "exec own -- sh -c 'cat /builder; stat -c %U /builder'"), "0\nnobody\n")

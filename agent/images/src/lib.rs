@@ -50,7 +50,9 @@ pub use layer::{LayerFormat, unpack_layer};
 pub use manifest::{Healthcheck, ProcessConfig};
 pub use meros_proto::image_name::ImageName;
 pub use platform::Platform;
-pub use registry::{ClusterRegistry, InsecureRegistries, Mirror, Proxies, download_from_cluster};
+pub use registry::{
+    ClusterRegistry, InsecureRegistries, Mirror, Proxies, current_digest, download_from_cluster,
+};
 pub use request::PullRequest;
 pub use saved::SavedImage;
 pub use seed::Seed;

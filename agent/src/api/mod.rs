@@ -13,6 +13,7 @@ mod containers;
 mod docker_volume;
 mod executor;
 mod files;
+mod image_digest;
 mod launched;
 mod legacy;
 mod metrics;
@@ -301,6 +302,7 @@ impl Api {
             Route::SessionsCopyIn | Route::SessionsCopyOut | Route::SessionsPort => {
                 Box::pin(self.transfer(route.last_segment(), request)).await?
             }
+            Route::SessionsImageDigest => Box::pin(self.image_digest(request)).await?,
             Route::SessionsUpgrade => Box::pin(self.upgrade(request)).await?,
             Route::SessionsVolumeIn | Route::SessionsVolumeOut => {
                 Box::pin(self.copy_volume(route.last_segment(), request)).await?

@@ -31,6 +31,7 @@ meros_runtime::routes! {
         SessionsBackup = "/sessions/backup",
         SessionsCopyIn = "/sessions/copy-in",
         SessionsCopyOut = "/sessions/copy-out",
+        SessionsImageDigest = "/sessions/image-digest",
         SessionsPort = "/sessions/port",
         SessionsUpgrade = "/sessions/upgrade",
         SessionsVolumeIn = "/sessions/volume-in",

@@ -1,7 +1,7 @@
 //! Apps with images of the cluster's own registry: a revision names the digest that the tag had when it was made.
 //!
 //! A tag is looked up when an app gets it, and again only if the label [`IMAGE`] says `resolve`. So sending an
-//! unchanged definition never upgrades anything.
+//! unchanged definition never upgrades anything. For other registries the client sets the label, which stays likewise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(super) async fn pin(api: &Api, view: &View, change: &mut RootChange) -> Resu
         let stored = view.root.apps.get(&spec.id).and_then(|it| it.pinned_image());
         let kept = stored.filter(|it| !is_asked && it.split('@').next() == Some(image));
         let label = match (tag_in_cluster(api, spec, image), kept) {
-            (None, _) => None,
+            (None, kept) => kept.filter(|_| !spec.pulls_anew()).map(str::to_owned),
             (Some(_), Some(kept)) => Some(kept.to_owned()),
             (Some(tag), None) => {
                 if !resolved.contains_key(&tag) {

@@ -66,7 +66,7 @@ async fn answer_other(
             files::answer(&api.guard, route, &request).await
         }
         Route::Gateways => super::gateways::answer(api, request).await,
-        Route::ImagesCopies | Route::ImagesImport | Route::ImagesPrune => {
+        Route::ImagesCopies | Route::ImagesDigest | Route::ImagesImport | Route::ImagesPrune => {
             super::images::answer(&api, route, request).await
         }
         Route::Services => services::answer(&api, request).await,

@@ -37,3 +37,24 @@ pub struct Pruned {
 pub struct Digests {
     pub digests: Vec<String>,
 }
+
+/// The answer to `GET /images/digest`, and to an agent's `POST /sessions/image-digest`.
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct CurrentDigest {
+    /// `None`: agents have the image in a directory.
+    pub digest: Option<String>,
+}
+
+/// The body of `POST /sessions/image-digest`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct DigestQuestion {
+    pub image: String,
+    pub confined: bool,
+}
+
+impl DigestQuestion {
+    pub const PATH: &str = "/sessions/image-digest";
+}

@@ -74,6 +74,8 @@ fn check<T: JsonSchema>(role: &str, pointer: &str) {
 fn bodies_of_masters_are_as_described() {
     check::<images::Copies>("master", &answer("get", "/images/copies"));
     check::<images::Import>("master", &request("post", "/images/import"));
+    check::<images::CurrentDigest>("master", &answer("get", "/images/digest"));
+    check::<images::DigestQuestion>("agent", &request("post", images::DigestQuestion::PATH));
     check::<images::Pruned>("master", &answer("post", "/images/prune"));
     check::<images::Digests>("marathon", &answer("get", "/v2/digests"));
     check::<masters::Masters>("master", &answer("get", "/masters"));

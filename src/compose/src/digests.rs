@@ -1,5 +1,6 @@
 //! Completes a project's definitions with the digests of its images and files.
 
+use meros_draft::Draft;
 use meros_draft::json::text;
 use meros_proto::labels::{FILES, IMAGE};
 
@@ -9,8 +10,11 @@ impl Stack {
     /// Has all services with `image` run the build `digest`.
     pub fn pin(&mut self, image: &str, digest: &str) {
         let pinned = format!("{image}@{digest}");
-        for app in self.apps.iter_mut().filter(|it| it.get("container")["docker"]["image"] == image)
-        {
+        let has_it = |app: &&mut Draft| {
+            let engine = &app.get("container")["docker"];
+            engine["image"] == image && engine["forcePullImage"] != true
+        };
+        for app in self.apps.iter_mut().filter(has_it) {
             let place = app.option("/labels").unwrap_or_default();
             app.set_label(IMAGE, Some(&pinned), &place);
         }

@@ -91,6 +91,11 @@ impl Containerizer {
         Ok(())
     }
 
+    /// Where this agent gets images.
+    pub fn image_settings(&self) -> meros_images::Settings {
+        self.provisioner.images.settings()
+    }
+
     pub fn pulls(&self) -> &Pulls {
         &self.provisioner.images.pulls
     }

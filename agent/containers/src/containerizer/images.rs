@@ -54,6 +54,10 @@ impl Images {
         self.config.flags.userns_remap.filter(|_| !spec.is_exempt_from_remapping())
     }
 
+    pub(super) fn settings(&self) -> Settings {
+        self.config.flags.image_settings()
+    }
+
     /// Removes the images that no container uses.
     pub(super) async fn prune(self: &Arc<Self>, kept: Vec<ImageName>) -> Result<(), String> {
         for id_offset in self.config.flags.userns_remap.map(Some).into_iter().chain([None]) {
@@ -113,7 +117,7 @@ impl Images {
                 .then(|| id_offset.and(flags.userns_remap).unwrap_or(0)),
             subordinate_ids: Privileges::get().subordinate_ids().map(|ids| ids.first),
         };
-        let settings = Settings { pulls: self.pulls.clone(), ..flags.image_settings() };
+        let settings = Settings { pulls: self.pulls.clone(), ..self.settings() };
         let store = Store::open(&std::path::absolute(&self.directory)?, settings, format)?;
         overlay::make_scaffold(
             &store.layers_directory(),

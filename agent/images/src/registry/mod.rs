@@ -26,5 +26,5 @@ pub use endpoint::Mirror;
 pub(crate) use endpoint::parse_url;
 pub use insecure::InsecureRegistries;
 pub use proxy::Proxies;
-pub use repository::download_from_cluster;
 pub(crate) use repository::{Found, Search};
+pub use repository::{current_digest, download_from_cluster};

@@ -22,7 +22,7 @@ use crate::manifest::{DEPTH_MAX, Descriptor, Manifest, Selection};
 use crate::proofs::Proofs;
 use crate::pull::take_verified;
 use crate::request::PullRequest;
-use crate::settings::Settings;
+use crate::settings::{Settings, Source};
 
 /// Asks the endpoints in their order. One that fails for now gives way to the next, and is asked again later.
 pub(crate) struct Search<'a> {
@@ -127,6 +127,32 @@ impl Candidate {
     fn give_up_place(&mut self, error: &io::Error) {
         self.errors.push(error.to_string());
     }
+}
+
+/// The digest that a pull would get now. `None`: a directory of the host has the image.
+///
+/// # Errors
+/// Why each registry has failed.
+pub async fn current_digest(
+    settings: Settings,
+    request: &PullRequest,
+) -> io::Result<Option<Digest>> {
+    if matches!(settings.replacement_for(&request.name), Some(Source::Directory(_))) {
+        return Ok(None);
+    }
+    let (progress, settings) = (settings.pulls.begin(request.name.to_string()), Arc::new(settings));
+    let mut search = Search::new(&settings, request, &progress)?;
+    while let Some(found) = search.next().await {
+        let (position, reference) = (found.position, found.head.reference.clone());
+        if let Ok(digest) = Digest::try_from(reference.clone()) {
+            return Ok(Some(digest));
+        }
+        match found.document(&format!("manifests/{reference}"), None).await {
+            Ok(manifest) => return Ok(Some(Digest::of(&manifest))),
+            Err(error) => search.reject(position, &error),
+        }
+    }
+    Err(io::Error::other(search.reasons().join("; ")))
 }
 
 /// Docker Hub counts each GET of a manifest as a pull, but no HEAD.

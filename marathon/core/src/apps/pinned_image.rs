@@ -14,6 +14,15 @@ impl RunSpec {
         sha256_digits(digest).map(|_| pinned.as_str())
     }
 
+    /// Whether agents ask the registry for its tag at each start.
+    pub fn pulls_anew(&self) -> bool {
+        match self.container.as_ref().map(|it| &it.engine) {
+            Some(Engine::Docker(docker)) => docker.force_pull,
+            Some(Engine::MesosImage(image)) => image.force_pull,
+            _ => false,
+        }
+    }
+
     /// The engine of its container, as agents get it.
     pub(crate) fn launched_engine(&self) -> Option<Engine> {
         let mut engine = self.container.as_ref()?.engine.clone();

@@ -37,9 +37,9 @@ pub struct Options {
     /// Run all steps again
     #[arg(long)]
     no_cache: bool,
-    /// Ask for newer base images
+    /// Ask for newer base images. In `meros deploy`, also for newer images of services
     #[arg(long)]
-    pull: bool,
+    pub pull: bool,
     /// Build with this machine's Docker or Buildah, and push the result
     #[arg(long)]
     local: bool,

@@ -15,6 +15,7 @@ mod networks;
 mod one_off;
 mod open_ports;
 mod orphans;
+mod pins;
 mod projects;
 mod running;
 mod sources;

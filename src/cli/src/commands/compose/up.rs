@@ -26,6 +26,7 @@ use super::docker_volumes::Adoptions;
 use super::jobs::{Runner, Wait};
 use super::networks::Pending;
 use super::open_ports;
+use super::pins::{self, Lookup};
 use super::running::{Running, read_group, service_of};
 use super::sources::Unsent;
 use super::values::Stored;
@@ -113,6 +114,12 @@ pub(super) async fn run(
     if flags.dry_run && !flags.hides_changes {
         Box::pin(unsent.check(cluster, batch)).await?;
     }
+    let lookup = match (flags.change.is_of_deploy, up.build_options.pull) {
+        (true, true) => Lookup::All,
+        (true, false) => Lookup::New,
+        (false, _) => Lookup::None,
+    };
+    Box::pin(pins::pin(&cluster.master, &mut stack, &before, lookup)).await;
     let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
     let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;

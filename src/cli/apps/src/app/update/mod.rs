@@ -285,7 +285,9 @@ impl Flags {
                 *container = json!({ "type": "DOCKER" });
             }
             container["docker"]["image"] = image.clone().into();
-            if ImageName::parse(image).is_ok_and(|it| it.is_of_cluster() && it.digest().is_none()) {
+            if ImageName::parse(image).is_ok_and(|it| it.is_of_cluster() && it.digest().is_none())
+                || draft.get("labels")[IMAGE].is_string()
+            {
                 // The tag may lead to a new build.
                 draft.set_label(IMAGE, Some("resolve"), "--image");
             }
