@@ -44,12 +44,6 @@ if [ -n "$CACHE" ] && [ "$(cat /proc/self/setgroups)" = deny ]; then
     trap '[ $? = 0 ] || echo "this agent runs without root, where RUN fails: run it as root, or build with --local"' EXIT
 fi
 
-# The host's own Buildah needs further ids for the users of an image.
-if [ -z "$CACHE" ] && [ "$(id -u)" != 0 ] && ! grep -qs "^\($(id -un)\|$(id -u)\):" /etc/subuid; then
-    echo "the user $(id -un) has no range in /etc/subuid on this host: \`usermod --add-subuids FIRST-LAST --add-subgids FIRST-LAST\` adds one"
-    exit 1
-fi
-
 # As root, Buildah would ask for higher limits than the agent may have.
 limit() { sed -n "s/^Max $2  *[^ ]*  *\([0-9][0-9]*\) .*/--ulimit=$1=\1:\1/p" /proc/self/limits; }
 for option in $(limit nofile "open files") $(limit nproc processes); do set -- "$option" "$@"; done
