@@ -127,7 +127,7 @@ async fn pushes(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Re
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout key -out cert",
     )?;
     let settings = json!({
-        "version": 0.1, "log": {"level": "error", "accesslog": {"disabled": true}},
+        "version": 0.1, "log": {"level": "fatal", "accesslog": {"disabled": true}},
         "storage": {"filesystem": {"rootdirectory": dir.join("peer")}},
         "http": {"addr": peer, "tls": {"certificate": dir.join("cert"), "key": dir.join("key")}},
     });

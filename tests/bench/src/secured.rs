@@ -85,7 +85,7 @@ pub(crate) async fn marathon(place: &Place, cluster: &mut Cluster) -> anyhow::Re
 /// The same for the batch framework.
 pub(crate) async fn batch(place: &Place, cluster: &mut Cluster) -> anyhow::Result<Role> {
     let role = framework(place, cluster, "batch").await?;
-    admin(cluster).until("/v1/batch/jobs", "[]").await?;
+    admin(cluster).until("/v1/batch/jobs", "{").await?;
     Ok(role)
 }
 
