@@ -328,6 +328,9 @@ class Deploy(WithMember):
         self.laptop.run(f"{build} until grep -q has-2-begun slow.log; do kill -0 $!; sleep 0.2; done; kill $!; wait $! || [ $? = 143 ]")
         left = [self.member(f"{noun} list -q") for noun in ("app", "job", "secret", "image")]
         self.assertEqual(left, [""] * 4)
+        self.assert_member_is_refused("deploy web --dry-run --domain other.test", "other.test")
+        self.write("../taken.yaml", "services: {admin: {image: nginx, ports: ['5050:80'], restart: always}}")
+        self.assert_refused(self.one, f"deploy -f {self.lan.folder}/taken.yaml --dry-run", "port 5050.* is taken")
         self.write("socket.yaml", "services: {proxy: {image: nginx, volumes: ['/var/run/docker.sock:/docker.sock']}}")
         self.assert_member_is_refused("deploy -f socket.yaml --dry-run", "no agent has a Docker daemon")
 
@@ -446,8 +449,6 @@ class Deploy(WithMember):
         steps = "RUN id -u >/builder && chown nobody /builder\nCMD sleep 999"
         folder = self.write("own/Dockerfile", f"FROM {CLIENT}:5000/busybox\n{steps}").parent
         meros(self.one, "image builder host")
-        self.assert_refused(self.one, f"deploy {folder}", "meros-task has no range in /etc/subuid")
-        for host in (self.one, self.two):
-            host.run("usermod --add-subuids 900000-965535 --add-subgids 900000-965535 meros-task")
+        self.assert_member_is_refused("deploy own", "--allow host")
         meros(self.one, f"deploy {folder} --monitor 0s")
         self.assertEqual(meros(self.one, "exec own -- sh -c 'cat /builder; stat -c %U /builder'"), "0\nnobody\n")

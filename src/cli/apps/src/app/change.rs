@@ -125,6 +125,13 @@ impl Change {
         Self { force: false, ..self }
     }
 
+    /// Fails if another program has a port that these new `definitions` of the apps `ids` publish.
+    pub async fn check_ports(&self, ids: &[String], definitions: &Value) -> Result<(), Failure> {
+        let ports =
+            PublishedPorts::of(&self.cluster, ids, definitions, Confirmation::given()).await?;
+        ports.check_free(&Api::marathon(&self.cluster.marathon)).await
+    }
+
     pub async fn make(mut self, request: ChangeRequest<'_>) -> Result<(), Failure> {
         let ChangeRequest { method, path, body, apps, name_field } = request;
         let marathon = Api::marathon(&self.cluster.marathon);

@@ -44,6 +44,17 @@ pub async fn deploy(
     }
 }
 
+/// Fails if the cluster would refuse such a new app.
+pub async fn preview(
+    app: (&str, &str),
+    options: Vec<String>,
+    change: Change,
+) -> Result<(), Failure> {
+    let mut flags: run::Flags = parse(words(Action::Create, app, options))?;
+    flags.change = change;
+    Box::pin(run::preview(flags)).await
+}
+
 fn words(action: Action, (id, image): (&str, &str), options: Vec<String>) -> Vec<String> {
     let own = match action {
         Action::Create => [format!("--name={id}"), image.to_owned()],

@@ -1,5 +1,6 @@
 //! `meros app run`: an app from one line, as with `docker service create`.
 
+use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::joining;
 use meros_cli_shared::cluster::namespace;
@@ -92,6 +93,15 @@ pub(super) async fn run(mut flags: Flags) -> Result<(), Failure> {
             false => failure,
         }
     })
+}
+
+/// Has Marathon check the app, and creates nothing.
+pub(super) async fn preview(flags: Flags) -> Result<(), Failure> {
+    let Cluster { master, marathon, .. } = &flags.change.cluster;
+    let draft = define(&flags, &default_task(master, flags.name.as_deref()).await)?;
+    let (app, marathon) = (draft.definition(), Api::marathon(marathon));
+    super::apply::preview(&marathon, "/v2/preview/apps", &app, &|path| draft.option(path)).await?;
+    flags.change.check_ports(&[app["id"].as_str().unwrap_or_default().to_owned()], &app).await
 }
 
 /// The default sizes of the namespace that the app `name` is in. None if the master doesn't tell: it is optional here.

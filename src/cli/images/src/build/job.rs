@@ -31,14 +31,14 @@ use crate::registry::repeated;
 
 const SCRIPT: &str = include_str!("build.sh");
 /// The volume with a namespace's base images and cached steps.
-const CACHE_VOLUME: &str = "build-cache";
+pub const CACHE_VOLUME: &str = "build-cache";
 /// Where Buildah keeps what it knows of compressed layers.
 const CACHE_PATH: &str = "/var/lib/containers";
 const CPUS: f64 = 0.1;
 const MEMORY_MIB: f64 = 256.0;
 const TIME_LIMIT: Duration = Duration::from_hours(2);
 /// The job of a command that was killed is deleted so long after its run.
-const KEPT: Duration = Duration::from_mins(10);
+pub(super) const KEPT: Duration = Duration::from_mins(10);
 const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 
 /// One that the batch framework would accept.
@@ -80,7 +80,7 @@ pub(super) async fn build(
     let Job { id, definition, secrets } = Job::checked(build, cluster, batch).await?;
     build.registry.send(&build.context.part).await?;
     let built = async {
-        secrets.store().await?;
+        secrets.store(&id).await?;
         batch.call(Method::PUT, &job_path(&id), Some(&definition)).await?;
         let ran =
             job::run::start(batch, &Api::master(&cluster.master), &id, &json!({}), false).await;
@@ -91,6 +91,7 @@ pub(super) async fn build(
     // It goes by itself if this fails.
     let _ = batch.call(Method::DELETE, &format!("{}?force=true", job_path(&id)), None).await;
     secrets.remove().await;
+    secrets.remove_leftovers(batch).await;
     built
 }
 
@@ -121,6 +122,8 @@ async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<Value, Failu
     });
     let builder = crate::image::builder(&cluster.master).await?;
     if builder == BuildPolicy::HOST {
+        // Another user would need `newuidmap`, and a task with mounts can't run setuid programs.
+        job["task"]["user"] = "root".into();
         return Ok(job);
     }
     job["labels"]["MEROS_CONTAINER_SECURITY_OPT"] = format!("seccomp={BUILD_PROFILE}").into();

@@ -26,9 +26,13 @@ use serde_json::json;
 pub use self::command::{Flags, Inputs, run};
 use self::context::Context;
 pub use self::context::dockerfile_in;
+pub use self::job::CACHE_VOLUME;
 use crate::manifest::Manifest;
 use crate::part::digest_of;
 use crate::{Registry, Tag};
+
+/// Stands for the digest of an image until that is built.
+pub const UNBUILT: &str = "sha256:0000000000000000000000000000000000000000000000000000000000000000";
 
 /// How images are built.
 #[derive(Debug, Clone, Default, clap::Args)]

@@ -5,16 +5,25 @@ use std::fs;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meros_cli_shared::client::addresses::Cluster;
+use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::{Objects, RELEASE_WAIT_MAX};
+use meros_cli_tasks::job::job_path;
 use meros_draft::builds::BuildSecret;
 use meros_draft::{Draft, push, secrets};
 use meros_objects::Spec;
 use meros_objects::kinds::secret::Secret;
+use meros_proto::time::Timestamp;
+use meros_runtime::clock::Clock;
+use meros_sdk::http::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::Build;
+use super::job::KEPT;
+
+/// Its value is the id of the job that a secret is for.
+const JOB_LABEL: &str = "MEROS_BUILD";
 
 pub(super) struct StoredSecrets {
     objects: Objects,
@@ -61,13 +70,33 @@ impl StoredSecrets {
         Ok(())
     }
 
-    pub(super) async fn store(&self) -> Result<(), Failure> {
+    pub(super) async fn store(&self, job: &str) -> Result<(), Failure> {
         for Entry { name, value, .. } in &self.all {
             if let Some(value) = value {
-                self.objects.create(name, json!({"data": STANDARD.encode(value)})).await?;
+                let spec = json!({"data": STANDARD.encode(value)});
+                let body = json!({"version": 0, "labels": {JOB_LABEL: job}, "spec": spec});
+                self.objects.put(name, &body).await?;
             }
         }
         Ok(())
+    }
+
+    /// Removes those of commands that were killed, once their jobs have gone. The next build tries again.
+    pub(super) async fn remove_leftovers(&self, batch: &Api) {
+        if self.all.iter().all(|it| it.value.is_none()) {
+            return;
+        }
+        // A newer one may still wait for its job.
+        let latest = Clock::start().now().wall - KEPT;
+        for secret in self.objects.all().await.unwrap_or_default() {
+            let Some(job) = secret.labels.get(JOB_LABEL) else { continue };
+            if Timestamp::parse(&secret.created).is_some_and(|it| it < latest)
+                && let Err(failure) = batch.get::<Value>(&job_path(job)).await
+                && failure.has_status(StatusCode::NOT_FOUND)
+            {
+                let _ = self.objects.delete_once_released(&secret.key.name, Instant::now()).await;
+            }
+        }
     }
 
     pub(super) async fn remove(&self) {

@@ -1,16 +1,13 @@
 //! Builds a project's images and sends its files, and puts their digests into its definitions.
 
 use meros_api::previews;
-use meros_cli_images::build::{Build, Options};
+use meros_cli_images::build::{Build, Options, UNBUILT};
 use meros_cli_images::{Part, Registry, Tag};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::namespace_of;
 use meros_compose::{LocalSources, Stack};
-
-/// Stands for the digest of an image until that is built.
-const UNBUILT: &str = "sha256:0000000000000000000000000000000000000000000000000000000000000000";
 
 /// What has been read, and may have yet to reach the cluster.
 pub(super) struct Unsent<'a> {

@@ -166,6 +166,9 @@ pub(super) async fn run(
     differences.extend(flags.print(&removals, changes));
     if flags.dry_run {
         marathon.print_warnings(&locate);
+        if flags.change.is_of_deploy {
+            Box::pin(flags.change.check_ports(&stack.ids(), &definitions)).await?;
+        }
         return Ok(differences);
     }
     // First, because a renamed service needs the ports of its predecessor.

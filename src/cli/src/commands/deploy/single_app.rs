@@ -2,7 +2,7 @@
 
 use meros_cli_apps::app::from_options::{self, Action};
 use meros_cli_images::Tag;
-use meros_cli_images::build::Build;
+use meros_cli_images::build::{Build, UNBUILT};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
@@ -37,6 +37,13 @@ pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
     let build = Build::prepare(cluster, tag, &recipe, &flags.options).await?;
     if flags.dry_run {
         build.check(cluster, &flags.batch.api()).await?;
+        if action == Action::Create {
+            // The image's port is known only after the build.
+            let mut options = port_options(&flags, action, &WEB_PORTS, false)?;
+            options.push(format!("--label={IMAGE}={}@{UNBUILT}", build.tag));
+            options.extend(flags.app_options);
+            from_options::preview((&id, &build.tag.to_string()), options, flags.change).await?;
+        }
         build.unchanged().is_none().then(|| outln!("build {}", build.tag));
         outln!("{} {id}", if existing.is_some() { "update" } else { "create" });
         return Ok(id);

@@ -5,6 +5,7 @@
 mod defaults;
 
 use meros_api::previews::Preview;
+use meros_cli_images::build::CACHE_VOLUME;
 use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::credential::Credential;
@@ -20,6 +21,7 @@ use meros_cli_tasks::job;
 use meros_draft::json::text;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::secret::Config;
+use meros_objects::kinds::volume::Volume;
 use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
 use meros_proto::labels::COMPOSE_SERVICE;
 use meros_sdk::http::StatusCode;
@@ -110,9 +112,10 @@ async fn objects(master: &str, kind: Kind, only: Option<&str>) -> Result<Vec<Val
     Ok(documents)
 }
 
-/// Whether an app, a Compose project or `meros apply` keeps it.
+/// Whether an app, a Compose project, a build or `meros apply` keeps it.
 fn is_derived(object: &Object) -> bool {
     !text(&object.spec["owner"]).is_empty()
+        || object.key.kind == Volume::KIND.name && object.key.name == CACHE_VOLUME
         || [PROJECT, set::LABEL].iter().any(|it| object.labels.contains_key(*it))
 }
 
