@@ -552,8 +552,8 @@ paths:
         - {name: image, in: query, required: true, schema: {type: string}, example: nginx}
       responses:
         '200':
-          description: It is null if the agent has the image in a directory
-          content: {application/json: {schema: {type: object, properties: {digest: {type: [string, 'null']}}}}}
+          description: With the paths of its `VOLUME`s. It is null if the agent has the image in a directory
+          content: {application/json: {schema: {type: object, properties: {digest: {type: [string, 'null']}, volumes: {type: array, items: {type: string}}}}}}
         default: {$ref: '#/components/responses/Error'}
   /images/import:
     post:

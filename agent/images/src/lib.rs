@@ -51,7 +51,7 @@ pub use manifest::{Healthcheck, ProcessConfig};
 pub use meros_proto::image_name::ImageName;
 pub use platform::Platform;
 pub use registry::{
-    ClusterRegistry, InsecureRegistries, Mirror, Proxies, current_digest, download_from_cluster,
+    ClusterRegistry, InsecureRegistries, Mirror, Proxies, download_from_cluster, look_up,
 };
 pub use request::PullRequest;
 pub use saved::SavedImage;

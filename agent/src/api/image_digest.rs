@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use meros_api::images::{CurrentDigest, DigestQuestion};
-use meros_images::{ImageName, PullRequest, Settings, current_digest};
+use meros_images::{ImageName, KEPT_VOLUMES_MAX, PullRequest, Settings, look_up};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::ids::ContainerId;
 use tokio::time::timeout;
@@ -40,11 +40,16 @@ impl Api {
         };
         let settings =
             Settings { retry_time: Duration::ZERO, ..access.containerizer.image_settings() };
-        let found = timeout(LOOKUP_TIME, current_digest(settings, &pull)).await;
+        let found = timeout(LOOKUP_TIME, look_up(settings, &pull)).await;
         match found.unwrap_or_else(|_| Err(std::io::Error::other("its registry doesn't answer"))) {
-            Ok(digest) => {
-                let digest = digest.map(|it| it.to_string());
-                Ok(Answer::json(&serde_json::json!(CurrentDigest { digest }), None))
+            Ok(found) => {
+                let (digest, config) = found.unzip();
+                let volumes = config.and_then(|it| it.volumes).unwrap_or_default().into_keys();
+                let current = CurrentDigest {
+                    digest: digest.map(|it| it.to_string()),
+                    volumes: volumes.take(KEPT_VOLUMES_MAX).collect(),
+                };
+                Ok(Answer::json(&serde_json::json!(current), None))
             }
             Err(why) => Err(Answer::text(StatusCode::CONFLICT, why.to_string())),
         }

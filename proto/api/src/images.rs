@@ -45,6 +45,8 @@ pub struct Digests {
 pub struct CurrentDigest {
     /// `None`: agents have the image in a directory.
     pub digest: Option<String>,
+    /// The paths of its `VOLUME`s.
+    pub volumes: Vec<String>,
 }
 
 /// The body of `POST /sessions/image-digest`.

@@ -27,4 +27,4 @@ pub(crate) use endpoint::parse_url;
 pub use insecure::InsecureRegistries;
 pub use proxy::Proxies;
 pub(crate) use repository::{Found, Search};
-pub use repository::{current_digest, download_from_cluster};
+pub use repository::{download_from_cluster, look_up};

@@ -18,7 +18,7 @@ use super::retry::{Backoff, Failure, Retry};
 use super::session::{Request, Session};
 use crate::digest::Digest;
 use crate::documents::Documents;
-use crate::manifest::{DEPTH_MAX, Descriptor, Manifest, Selection};
+use crate::manifest::{DEPTH_MAX, Descriptor, ImageConfig, Manifest, ProcessConfig, Selection};
 use crate::proofs::Proofs;
 use crate::pull::take_verified;
 use crate::request::PullRequest;
@@ -129,26 +129,23 @@ impl Candidate {
     }
 }
 
-/// The digest that a pull would get now. `None`: a directory of the host has the image.
+/// The digest that a pull would get now, and the image's settings. `None`: a directory of the host has the image.
 ///
 /// # Errors
 /// Why each registry has failed.
-pub async fn current_digest(
+pub async fn look_up(
     settings: Settings,
     request: &PullRequest,
-) -> io::Result<Option<Digest>> {
+) -> io::Result<Option<(Digest, ProcessConfig)>> {
     if matches!(settings.replacement_for(&request.name), Some(Source::Directory(_))) {
         return Ok(None);
     }
     let (progress, settings) = (settings.pulls.begin(request.name.to_string()), Arc::new(settings));
     let mut search = Search::new(&settings, request, &progress)?;
     while let Some(found) = search.next().await {
-        let (position, reference) = (found.position, found.head.reference.clone());
-        if let Ok(digest) = Digest::try_from(reference.clone()) {
-            return Ok(Some(digest));
-        }
-        match found.document(&format!("manifests/{reference}"), None).await {
-            Ok(manifest) => return Ok(Some(Digest::of(&manifest))),
+        let position = found.position;
+        match found.describe().await {
+            Ok(described) => return Ok(Some(described)),
             Err(error) => search.reject(position, &error),
         }
     }
@@ -226,6 +223,21 @@ impl Found<'_> {
             }
         }
         Err(io::Error::other("its indexes are nested too deeply"))
+    }
+
+    async fn describe(mut self) -> io::Result<(Digest, ProcessConfig)> {
+        let digest = match Digest::try_from(self.head.reference.clone()) {
+            Ok(digest) => digest,
+            Err(_) => Digest::of(
+                &self.document(&format!("manifests/{}", self.head.reference), None).await?,
+            ),
+        };
+        self.head.reference = digest.to_string();
+        // The store's documents may be those of another namespace.
+        let empty = tempfile::tempdir()?;
+        let (config, _) =
+            self.resolve(&mut Selection::new(None), &Documents::new(empty.path()), None).await?;
+        Ok((digest, ImageConfig::parse(&config)?.config.unwrap_or_default()))
     }
 
     async fn document(&self, path: &str, digest: Option<&Digest>) -> io::Result<Vec<u8>> {
