@@ -78,6 +78,8 @@ services:
 """
 SOURCES_DOCKERFILE = f"""FROM {CLIENT}:5000/busybox
 RUN mkdir -p /app/node_modules && echo as by npm ci >/app/node_modules/library
+RUN mkdir /state && chown nobody /state
+VOLUME /state
 USER nobody
 CMD sleep 999
 """
@@ -393,16 +395,18 @@ class Deploy(WithMember):
         for name, text in files.items():
             self.write(f"blog/{name}", text)
         self.assertIn(". is merged into the volume blog_dir", self.deploy("blog"))
-        self.member("exec blog/app -- sh -c 'echo picture >/app/media/upload && echo row >/app/rows'")
+        self.member("exec blog/app -- sh -c 'echo picture >/app/media/upload && echo row >/app/rows && echo kept >/state/a'")
         self.write("blog/main.js", "two")
         (self.folder / "blog/old.js").unlink()
         self.deploy("blog")
-        look = "exec blog/app -- sh -c 'cd /app; cat rows node_modules/* media/* main.js; echo; echo *.js'"
-        self.assertEqual(self.member(look), "row\nas by npm ci\npicture\ntwo\nmain.js\n")
+        look = "exec blog/app -- sh -c 'cd /app; cat /state/a rows node_modules/* media/* main.js; echo; echo *.js'"
+        self.assertEqual(self.member(look), "kept\nrow\nas by npm ci\npicture\ntwo\nmain.js\n")
         self.assertEqual(eventually(self.laptop, f"curl -sf {self.two.address}:8088/upload"), "picture\n")
         self.member("app rollback blog/app --monitor 0s")
-        self.assertEqual(self.member(look), "row\nas by npm ci\npicture\none\nmain.js old.js\n")
+        self.assertEqual(self.member(look), "kept\nrow\nas by npm ci\npicture\none\nmain.js old.js\n")
         self.assertIn("picture", self.member("compose -f blog/compose.yaml run --rm app cat /app/media/upload </dev/null"))
+        self.member("compose -f blog/compose.yaml down --volumes")
+        self.assertNotIn("blog", self.member("volume list -q"))
 
         # The admin's project has a path that no host has yet.
         service = {"image": "busybox", "command": "sh -c 'echo started >>/data/log; exec sleep 999'", "restart": "always"}
@@ -435,8 +439,17 @@ class Deploy(WithMember):
         self.assertEqual(has_redis(), [False, False])
         deploy(2, "--pull")
         self.assertEqual(has_redis(), [True, True])
+        self.keep_a_volume_of_its_image()
         meros(self.one, "app rollback tools/tool --monitor 0s")
         self.assertEqual(has_redis(), [False, False])
+
+    def keep_a_volume_of_its_image(self):
+        for word, command in (("one", "set order bicycle"), ("two", "get order")):
+            service = {"image": f"{CLIENT}:5000/tool:1", "environment": {"WORD": word}, "restart": "always"}
+            file = self.write("cache/compose.yaml", json.dumps({"services": {"redis": service}}))
+            meros(self.one, f"deploy -f {file} --monitor 0s")
+            answer = eventually(self.one, f"{MEROS} exec cache/redis -- redis-cli {command}")
+        self.assertEqual(answer, "bicycle\n")
 
     def build_with_the_hosts_program(self):
         prefix = IMAGES.parent / "buildah"

@@ -8,11 +8,12 @@ use crate::node::count;
 use crate::report::Checked;
 use crate::service::Service;
 
+pub(crate) const KEY: &str = "x-meros-autoscale";
 const KEYS: &str = "min max cpu memory requests query query_target idle up_window down_window";
 
 pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     let whole = service.node;
-    let Some(node) = whole.get("x-meros-autoscale") else { return Ok(()) };
+    let Some(node) = whole.get(KEY) else { return Ok(()) };
     if service.kind != Kind::App {
         return Err(node.message("a job can't be autoscaled"));
     }

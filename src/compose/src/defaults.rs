@@ -52,6 +52,8 @@ pub struct Deployed {
     pub has_volumes: bool,
     /// Those of them that are known in the project's namespace.
     pub volumes: BTreeSet<String>,
+    /// Those that the project's apps mount, with their paths there.
+    pub(crate) mounted_volumes: Vec<(String, String)>,
     /// Docker's own volumes that the project's services use.
     pub(crate) docker_volumes: BTreeSet<String>,
     /// Marathon's framework name, which is part of its apps' DNS names.
@@ -92,6 +94,7 @@ impl Default for Deployed {
             embedding: BTreeSet::new(),
             has_volumes: true,
             volumes: BTreeSet::new(),
+            mounted_volumes: Vec::new(),
             docker_volumes: BTreeSet::new(),
             marathon: "marathon".to_owned(),
             namespace: None,
@@ -142,6 +145,13 @@ impl Deployed {
         let mounts = lists("/container/volumes", "/task/docker/volumes").flat_map(items);
         let host_paths =
             mounts.filter(|it| it["mode"] != "RO").filter_map(|it| it["hostPath"].as_str());
+        let mounted =
+            apps.clone().flat_map(|it| items(&it["container"]["volumes"])).filter_map(|it| {
+                Some((
+                    it["external"]["name"].as_str()?.to_owned(),
+                    text(&it["containerPath"]).to_owned(),
+                ))
+            });
         let folders = BTreeMap::from_iter(members.clone().flat_map(Choice::stored_in));
         let domains = |app: &Value| {
             let all = app["labels"][COMPOSE_DOMAINS].as_str()?.split(',').map(str::to_owned);
@@ -156,6 +166,7 @@ impl Deployed {
             apps: apps.filter_map(entry).collect(),
             embedding: embedding.collect(),
             volumes: volumes.map(str::to_owned).collect(),
+            mounted_volumes: mounted.collect(),
             docker_volumes: docker_volumes.collect(),
             fabric: (!fabrics.is_empty()).then_some(most),
             ..Self::default()

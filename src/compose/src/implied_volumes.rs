@@ -1,16 +1,22 @@
-//! A volume for a database whose service names none.
+//! Volumes for the data of a service that names none: its image's `VOLUME`s, and the directories of known databases.
 //!
-//! Docker Compose hands an image's `VOLUME` to each new container of the service. Here an update would empty it.
+//! Docker Compose hands a `VOLUME` to each new container of the service. Here an update would empty it. A service
+//! keeps such a volume for as long as its file mounts nothing there.
 
 use std::path::Path;
 
+use meros_draft::Draft;
 use meros_draft::builds::image_name;
 use meros_draft::named_volumes;
+use meros_proto::labels::COMPOSE_SERVICE;
 
+use crate::autoscale;
+use crate::kind::Kind;
 use crate::node::{Node, count};
 use crate::project::Project;
 use crate::report::Checked;
 use crate::service::Service;
+use crate::stack::Stack;
 use crate::storage::is_on_each_agent;
 
 /// The last part of a service's image, and its tag.
@@ -24,57 +30,98 @@ fn data_directory(service: &Node) -> Option<&'static str> {
     let (name, tag) = name_and_tag(service);
     let major = tag.trim_start_matches("pg").split(|it: char| !it.is_ascii_digit()).next();
     let is_before_18 = major.and_then(|it| it.parse::<u32>().ok()).is_some_and(|it| it < 18);
-    let is_bitnami =
-        service.text_at("image").is_ok_and(|it| it.is_some_and(|it| it.contains("bitnami")));
+    let has =
+        |part| service.text_at("image").is_ok_and(|it| it.is_some_and(|it| it.contains(part)));
     match name {
-        _ if is_bitnami => None,
+        _ if has("bitnami") => None,
         "postgres" | "postgis" | "pgvector" if is_before_18 => Some("/var/lib/postgresql/data"),
         "postgres" | "postgis" | "pgvector" => Some("/var/lib/postgresql"),
         "mysql" | "mariadb" => Some("/var/lib/mysql"),
-        "mongo" => Some("/data/db"),
+        "mongo" | "mongodb-community-server" => Some("/data/db"),
+        "elasticsearch" => Some("/usr/share/elasticsearch/data"),
+        "opensearch" => Some("/usr/share/opensearch/data"),
+        "azure-sql-edge" => Some("/var/opt/mssql"),
+        "server" if has("mssql/") => Some("/var/opt/mssql"),
         _ => None,
     }
 }
 
-fn volume_name(project: &Project, service: &str) -> String {
-    format!("{}_service_{:.80}", project.name, image_name(service))
+/// The names of a service's volumes begin so, and end with their paths.
+pub(crate) fn prefix(project: &Project, service: &str) -> String {
+    format!("{:.40}_service_{:.30}_", project.name, image_name(service))
 }
 
-/// Those that `services`, or all, may have got.
-pub(crate) fn volume_names(project: &Project, services: &[String]) -> Vec<String> {
-    let all = project.root.entries_at("services").unwrap_or_default().iter();
-    let meant = all.filter(|it| services.is_empty() || services.contains(&it.0));
-    meant
-        .filter(|it| data_directory(&it.1).is_some())
-        .map(|it| volume_name(project, &it.0))
-        .collect()
+/// A service that can have such volumes.
+#[derive(Debug)]
+pub(crate) struct Candidate {
+    service: String,
+    prefix: String,
+    /// Where its file mounts something.
+    targets: Vec<String>,
 }
 
-/// `targets` are where the service mounts something that has a source. Returns the target of the volume, if it gets one.
-pub(crate) fn map<'a>(
-    service: &mut Service<'_>,
-    mut targets: impl Iterator<Item = &'a str>,
-) -> Checked<Option<&'static str>> {
+impl Candidate {
+    /// Returns a notice, unless the path has a mount already.
+    fn add(&mut self, app: &mut Draft, path: &str) -> Option<String> {
+        let path = path.trim_end_matches('/');
+        if !path.starts_with('/') || self.targets.iter().any(|it| Path::new(path).starts_with(it)) {
+            return None;
+        }
+        let volume = format!("{}{:.48}", self.prefix, image_name(path));
+        let reference = named_volumes::reference(&volume, None, [], false).ok()?;
+        let place = app.option("/container").unwrap_or_default();
+        named_volumes::add(app, &reference, path, (false, false), &place);
+        self.targets.push(path.to_owned());
+        Some(format!("{} names no volume for {path}, and gets the volume {volume}", self.service))
+    }
+}
+
+/// `targets` are where the service mounts something that has a source. Returns the paths that get a volume.
+pub(crate) fn map(service: &mut Service<'_>, targets: Vec<String>) -> Checked<Vec<String>> {
     let Service { name, node, deployed, project, .. } = *service;
-    let Some(directory) = data_directory(node) else { return Ok(None) };
-    let volume = volume_name(project, name);
+    let (prefix, own) = (prefix(project, name), targets.len());
+    let mut candidate = Candidate { service: name.to_owned(), prefix, targets };
+    // A job only uses the image's client.
+    if service.kind != Kind::App {
+        return Ok(Vec::new());
+    }
+    for (volume, path) in &deployed.mounted_volumes {
+        if volume.starts_with(&candidate.prefix) {
+            candidate.add(&mut service.draft, path);
+        }
+    }
     let replicas = node.get("deploy.replicas").or(node.get("scale"));
-    let is_single = replicas.map_or(Ok(1), |it| it.parse(count))? <= 1 && !is_on_each_agent(node);
-    // A running one keeps the files that it has. A job only uses the image's client.
-    let is_wanted = deployed.volumes.contains(&volume)
-        || deployed.sends_folders && deployed.has_volumes && !deployed.has_app(name) && is_single;
-    let overlaps =
-        |it: &str| Path::new(directory).starts_with(it) || Path::new(it).starts_with(directory);
-    if !is_wanted || service.kind != crate::Kind::App || targets.any(overlaps) {
-        return Ok(None);
+    let is_single = replicas.map_or(Ok(1), |it| it.parse(count))? <= 1
+        && !is_on_each_agent(node)
+        && node.get(autoscale::KEY).is_none();
+    // A running one keeps the files that it has.
+    let is_new = deployed.sends_folders && deployed.has_volumes && !deployed.has_app(name);
+    let has_part =
+        |directory: &&str| candidate.targets.iter().any(|it| Path::new(it).starts_with(directory));
+    if let Some(directory) = data_directory(node).filter(|it| is_new && is_single && !has_part(it))
+    {
+        let notice = candidate.add(&mut service.draft, directory);
+        service.sources.choices.extend(notice.map(|it| (candidate.prefix.clone(), it)));
     }
-    if !deployed.volumes.contains(&volume) {
-        let notice =
-            format!("{name} names no volume for {directory}, and gets the volume {volume}");
-        service.sources.choices.insert(volume.clone(), notice);
+    let added = candidate.targets[own..].to_vec();
+    if is_new && is_single {
+        service.sources.candidates.push(candidate);
     }
-    let reference = named_volumes::reference(&volume, None, [], false);
-    let reference = reference.map_err(|why| node.message(why))?;
-    named_volumes::add(&mut service.draft, &reference, directory, (false, false), &node.place());
-    Ok(Some(directory))
+    Ok(added)
+}
+
+impl Stack {
+    /// Gives the new services with `image` a volume at each of its `paths`. Returns a notice for each.
+    pub fn keep_image_volumes(&mut self, image: &str, paths: &[String]) -> Vec<String> {
+        let mut notices = Vec::new();
+        for app in self.apps.iter_mut().filter(|it| it.get("container")["docker"]["image"] == image)
+        {
+            let mut all = self.candidates.iter_mut();
+            if let Some(candidate) = all.find(|it| app.get("labels")[COMPOSE_SERVICE] == it.service)
+            {
+                notices.extend(paths.iter().filter_map(|path| candidate.add(app, path)));
+            }
+        }
+        notices
+    }
 }

@@ -20,7 +20,6 @@ mod yaml;
 
 mod autoscale;
 mod builds;
-mod database_volumes;
 mod declarations;
 mod defaults;
 mod deploy;
@@ -31,6 +30,7 @@ mod folders;
 mod health;
 mod hooks;
 mod ids;
+mod implied_volumes;
 mod jobs;
 mod kind;
 mod mapping;

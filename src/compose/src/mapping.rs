@@ -91,12 +91,40 @@ fn check_runtime(service: &mut Service<'_>) -> Checked {
         .filter(|(key, value)| docker_options::check(RuntimeKind::Docker, key, value).is_ok())
         .map(|(key, value)| format!("--{key} {value}"));
     let privileged = (docker["privileged"] == true).then(|| "privileged".to_owned());
-    match privileged.into_iter().chain(needy).next() {
-        Some(what) => Err(service
+    if let Some(what) = privileged.into_iter().chain(needy).next() {
+        return Err(service
             .node
-            .message(format_args!("{what} needs a Docker daemon, and no agent has one"))),
-        None => Ok(()),
+            .message(format_args!("{what} needs a Docker daemon, and no agent has one")));
     }
+    check_remapping(service)
+}
+
+/// Without Docker, a container's root has no rights to the host's kernel and devices.
+fn check_remapping(service: &mut Service<'_>) -> Checked {
+    const REMEDY: &str = "since the container's root isn't the host's: add `userns_mode: host`";
+    let node = service.node;
+    if node.get("devices").is_some() && node.text_at(options::TASK_USER)? != Some("root") {
+        let why = "needs a task of root: add `x-meros-task-user: root` and `userns_mode: host`";
+        return Err(node.required("devices")?.message(why));
+    }
+    if node.text_at("userns_mode")? == Some("host") {
+        return Ok(());
+    }
+    let is_for_host = |item: &&Node| {
+        let name = item.text().unwrap_or_default().to_ascii_uppercase();
+        ["ALL", "NET_ADMIN", "SYS_MODULE", "SYS_RAWIO", "SYS_TIME"]
+            .contains(&name.trim_start_matches("CAP_"))
+    };
+    if let Some(capability) = node.items_at("cap_add")?.iter().find(is_for_host) {
+        return Err(capability.message(format_args!("has no effect, {REMEDY}, or leave it out")));
+    }
+    if node.text_at("network_mode")? == Some("host") {
+        service.report.warn(
+            node.required("network_mode")?,
+            format_args!("ports below 1024 stay closed to it, {REMEDY}"),
+        );
+    }
+    Ok(())
 }
 
 fn identity(service: &mut Service<'_>) -> Checked {

@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::project::Project;
 use crate::report::Checked;
 use crate::storage::{SIZE, is_on_each_agent, source_of};
-use crate::{database_volumes, folders, ordered};
+use crate::{folders, implied_volumes, ordered};
 
 /// The key of a top-level volume that all numbers of an ordered service use.
 const SHARED: &str = "x-meros-shared";
@@ -37,6 +37,8 @@ pub(crate) enum Choice {
 pub struct OwnVolumes {
     /// Each name, and whether the numbers of an ordered service are added to it.
     names: Vec<(String, bool)>,
+    /// Those of the volumes that services may have got unasked.
+    prefixes: Vec<String>,
 }
 
 impl<'a> Declared<'a> {
@@ -132,19 +134,26 @@ impl OwnVolumes {
             (is_meant && is_own).then_some((it.name().ok()?, is_numbered))
         };
         let all = project.root.entries_at("volumes").unwrap_or_default();
-        let mut unnamed = BTreeSet::from_iter(folders::volume_names(project, services));
-        unnamed.extend(database_volumes::volume_names(project, services));
+        let unnamed = BTreeSet::from_iter(folders::volume_names(project, services));
         let unnamed = unnamed.into_iter().flat_map(|name| [(name.clone(), false), (name, true)]);
-        Self { names: all.iter().filter_map(own).chain(unnamed).collect() }
+        let meant = project.root.entries_at("services").unwrap_or_default().iter();
+        let meant = meant.filter(|it| services.is_empty() || services.contains(&it.0));
+        Self {
+            names: all.iter().filter_map(own).chain(unnamed).collect(),
+            prefixes: meant.map(|it| implied_volumes::prefix(project, &it.0)).collect(),
+        }
     }
 
+    /// Whether its files name none.
     pub fn is_empty(&self) -> bool {
         self.names.is_empty()
     }
 
     /// Those that exist. Numbers count up to the first missing one, so `data-2024` is some other volume.
-    pub fn names(&self, exists: impl Fn(&str) -> bool) -> Vec<String> {
-        let mut all = Vec::new();
+    pub fn names(&self, existing: &BTreeSet<&str>) -> Vec<String> {
+        let exists = |name: &str| existing.contains(name);
+        let is_implied = |name: &&&str| self.prefixes.iter().any(|it| name.starts_with(it));
+        let mut all = Vec::from_iter(existing.iter().filter(is_implied).map(|it| (*it).to_owned()));
         for (name, is_numbered) in &self.names {
             match is_numbered {
                 true => all.extend(

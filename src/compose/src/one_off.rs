@@ -5,12 +5,12 @@ use meros_proto::spelling::suggestion;
 use crate::hooks::{nested, part, plain};
 use crate::merge;
 use crate::node::{Content, Node};
+use crate::options::TASK_USER;
 use crate::project::Project;
 use crate::report::Checked;
 
 /// What only concerns the service itself. Of its own keys of Meros, a copy has only [`TASK_USER`].
 const LEFT_OUT: &str = "container_name deploy expose healthcheck hostname ports pre_start restart scale stdin_open tty";
-const TASK_USER: &str = "x-meros-task-user";
 
 /// How the copy differs from its service.
 #[derive(Debug, clap::Args)]

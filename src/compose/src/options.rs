@@ -18,7 +18,7 @@ enum Kind {
 }
 
 /// The user that owns the task. `user` is that in the container.
-const TASK_USER: &str = "x-meros-task-user";
+pub(crate) const TASK_USER: &str = "x-meros-task-user";
 
 /// The key, the option, and the form of the value.
 const OPTIONS: [(&str, &str, Kind); 43] = [

@@ -57,8 +57,9 @@ impl Service<'_> {
     /// Refuses a path of the host that none of the cluster's hosts can have.
     pub(crate) fn check_host_path(&self, node: &Node, path: &std::path::Path) -> Checked {
         // A service that runs has a daemon that its agent doesn't use.
-        match path.ends_with("docker.sock") && !self.deployed.has_docker && !self.deployed.has_app(self.name) {
-            true => Err(node.message("no agent has a Docker daemon, so there is no such socket: leave this service out, or the mount")),
+        let is_of_docker = path.ends_with("docker.sock") || path.starts_with("/var/lib/docker");
+        match is_of_docker && !self.deployed.has_docker && !self.deployed.has_app(self.name) {
+            true => Err(node.message("no agent has a Docker daemon, so there is no such path: leave this service out, or the mount. Instead of a proxy that reads labels, use --domain")),
             false => Ok(()),
         }
     }

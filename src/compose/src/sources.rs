@@ -14,6 +14,7 @@ pub struct LocalSources {
     pub uploads: Vec<Upload>,
     /// A sentence for each folder whose choice is new.
     pub choices: BTreeMap<String, String>,
+    pub(crate) candidates: Vec<crate::implied_volumes::Candidate>,
 }
 
 /// A file or folder that is sent.

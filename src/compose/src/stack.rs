@@ -53,6 +53,8 @@ pub struct Stack {
     pub networks: Networks,
     /// The names of the files' other services.
     pub others: BTreeSet<String>,
+    /// The services that get a volume for each `VOLUME`, once their images are known.
+    pub(crate) candidates: Vec<crate::implied_volumes::Candidate>,
 }
 
 impl Stack {
@@ -121,6 +123,7 @@ impl Stack {
                 }
             }
         }
+        self.candidates = std::mem::take(&mut self.sources.candidates);
         members.retain(|member| selected.contains(member.name));
         members.sort_by_key(|member| member.kind != Kind::App);
         check_ports(&Vec::from_iter(members.iter().zip(&self.apps)), &names, report);

@@ -14,7 +14,7 @@ use crate::node::{Node, count, switch};
 use crate::project::Project;
 use crate::report::Checked;
 use crate::service::{Service, definition};
-use crate::{database_volumes, ordered};
+use crate::{implied_volumes, ordered};
 
 /// The key of a top-level volume that makes it a persistent volume of Marathon.
 pub(crate) const SIZE: &str = "x-meros-size";
@@ -64,10 +64,17 @@ pub(crate) fn volumes(service: &mut Service<'_>) -> Checked {
         }
         mounts.insert(mount.target, mount);
     }
-    let has_source = |mount: &&Mount<'_>| mount.kind != "volume" || !mount.source.is_empty();
-    let with_source = mounts.values().filter(has_source).map(|it| it.target);
-    if let Some(directory) = database_volumes::map(service, with_source)? {
-        mounts.remove(directory);
+    // An anonymous volume inside another mount is for the files of each new image.
+    let is_nested = |target: &str| mounts.keys().any(|it| target.starts_with(&format!("{it}/")));
+    let has_source =
+        |it: &&Mount<'_>| it.kind != "volume" || !it.source.is_empty() || is_nested(it.target);
+    let mut taken =
+        Vec::from_iter(mounts.values().filter(has_source).map(|it| it.target.to_owned()));
+    let in_memory =
+        node.get("tmpfs").map(|it| node.items_at("tmpfs").unwrap_or(std::slice::from_ref(it)));
+    taken.extend(in_memory.into_iter().flatten().map(|it| source_of(it).to_owned()));
+    for path in implied_volumes::map(service, taken)? {
+        mounts.remove(path.as_str());
     }
     let targets = BTreeSet::from_iter(mounts.keys().copied());
     for (target, mount) in &mounts {
@@ -117,7 +124,11 @@ fn borrowed<'a>(service: &mut Service<'a>) -> Checked<Vec<Mount<'a>>> {
             }
         }
         if lacks_some {
-            service.report.warn(from, "shares only paths and named volumes, not anonymous ones");
+            let why = "shares only paths and named volumes, not anonymous ones";
+            if service.deployed.sends_folders && !service.deployed.has_app(service.name) {
+                return Err(from.message(format_args!("{why}: give them names")));
+            }
+            service.report.warn(from, why);
         }
         open.extend(further.iter().map(|it| (it, is_read_only)));
     }

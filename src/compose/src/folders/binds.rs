@@ -80,7 +80,7 @@ pub(super) fn binds(project: &Project) -> impl Iterator<Item = Bind<'_>> {
                     || fields.any(|it| it.split(',').any(|it| it == "ro")),
                 is_on_each_agent: is_on_each_agent(node),
                 target,
-                image: crate::database_volumes::name_and_tag(node).0,
+                image: crate::implied_volumes::name_and_tag(node).0,
             })
         })
     })

@@ -1,5 +1,6 @@
 //! Which files of a project's folder count, by Git and the ignore files.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
@@ -66,6 +67,16 @@ pub(super) fn files(project: &Project, path: &Path) -> Result<Vec<PathBuf>, Stri
         all.clear();
     }
     Ok(all)
+}
+
+/// The names of the folders at the top of `path` that have something, and aren't selected.
+pub(super) fn left_out(path: &Path, selection: Selection) -> Vec<String> {
+    let sent = BTreeSet::from_iter(selection.list(path).unwrap_or_default());
+    let names =
+        path.read_dir().into_iter().flatten().flatten().map(|it| PathBuf::from(it.file_name()));
+    let left =
+        names.filter(|it| !sent.contains(it) && !it.ends_with(".git") && has_any(&path.join(it)));
+    BTreeSet::from_iter(left.map(|it| it.display().to_string())).into_iter().collect()
 }
 
 /// Whether a folder has anything, ignored or not.

@@ -124,8 +124,17 @@ impl Case<'_> {
             (None, None) => self.guess_for_project(earlier)?,
         };
         self.check(choice, earlier)?;
-        let notice = (stored != Some(choice)).then(|| self.notice(choice, &why)).flatten();
+        let mut notice = (stored != Some(choice)).then(|| self.notice(choice, &why)).flatten();
         let selection = self.selection(choice, named.is_some())?;
+        if let (Some(notice), Some(selection)) = (&mut notice, &selection) {
+            let left = content::left_out(self.path, selection.clone());
+            if !left.is_empty() {
+                *notice = format!(
+                    "{notice}. Git ignores its folders {}, which aren't sent",
+                    left.join(", ")
+                );
+            }
+        }
         Ok(Decision { name: self.name.clone(), choice, selection, notice })
     }
 
@@ -210,7 +219,7 @@ impl Case<'_> {
             _ if is_written && is_sqlite_name(path) => {
                 Err(self.refusal(format_args!("a database in a single file {instead}")))
             }
-            Ok(found) if is_written && found.len() == 0 => {
+            Ok(found) if is_written && found.len() == 0 && !self.name.ends_with(".env") => {
                 Err(self.refusal(format_args!("an empty file is usually for data, and {instead}")))
             }
             Ok(_) => Ok(()),

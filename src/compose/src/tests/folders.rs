@@ -97,9 +97,12 @@ fn only_a_host_path_with_data_ties_a_service_to_its_host() {
 #[test]
 fn a_new_database_gets_a_volume_if_it_names_none() {
     for (service, expected) in [
-        ("image: 'postgres:16-alpine'", "s_service_a:/var/lib/postgresql/data"),
-        ("image: 'postgres:18'", "s_service_a:/var/lib/postgresql"),
-        ("image: mongo, volumes: [/data/db]", "s_service_a:/data/db"),
+        (
+            "image: 'postgres:16-alpine'",
+            "s_service_a_var-lib-postgresql-data:/var/lib/postgresql/data",
+        ),
+        ("image: 'postgres:18'", "s_service_a_var-lib-postgresql:/var/lib/postgresql"),
+        ("image: mongo, volumes: [/data/db]", "s_service_a_data-db:/data/db"),
         (
             "image: postgres, volumes: ['./pg:/var/lib/postgresql/data']",
             "s_dir_pg:/var/lib/postgresql/data",
@@ -129,6 +132,9 @@ fn what_needs_docker_is_refused_where_no_agent_has_it() {
     (deployed.has_docker, deployed.sends_folders) = (false, true);
     for (keys, why) in [
         ("privileged: true", "privileged needs"),
+        ("cap_add: [NET_ADMIN]", "userns_mode: host"),
+        ("devices: [/dev/dri]", "x-meros-task-user: root"),
+        ("volumes: ['/var/lib/docker:/d:ro']", "no agent has a Docker daemon"),
         ("logging: {driver: syslog}", "--log-driver syslog needs"),
     ] {
         let text = format!("services: {{a: {{image: app, {keys}}}}}");

@@ -104,7 +104,7 @@ fn a_project_owns_what_it_declares_and_the_volumes_of_its_numbers() {
             "old",
             "s_all",
         ];
-        own.names(|it| all.contains(&it))
+        own.names(&all.into())
     };
     assert_eq!(owned(&[]), ["s_data-0", "s_data-1", "mine", "s_all"]);
     assert_eq!(owned(&["b".to_owned()]), ["mine"]);

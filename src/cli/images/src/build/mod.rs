@@ -124,17 +124,29 @@ impl<'a> Build<'a> {
 
     /// The TCP ports that the build `digest` of the image exposes, the lowest first.
     pub async fn exposed_ports(&self, digest: &str) -> Result<Vec<u16>, Failure> {
+        let exposed = self.keys_of_setting(digest, "ExposedPorts").await?.into_iter();
+        let ports = BTreeSet::from_iter(
+            exposed.filter_map(|it| it.trim_end_matches("/tcp").parse::<u16>().ok()),
+        );
+        Ok(ports.into_iter().collect())
+    }
+
+    /// The paths of its `VOLUME`s.
+    pub async fn volumes(&self, digest: &str) -> Result<Vec<String>, Failure> {
+        self.keys_of_setting(digest, "Volumes").await
+    }
+
+    async fn keys_of_setting(&self, digest: &str, name: &str) -> Result<Vec<String>, Failure> {
         let pinned = Tag { tag: digest.to_owned(), ..self.tag.clone() };
         let Some((_, manifest)) = self.registry.manifest(&pinned).await? else {
             return Ok(Vec::new());
         };
         let config = self.registry.config(&manifest).await?;
-        let exposed =
-            config["config"]["ExposedPorts"].as_object().into_iter().flat_map(|it| it.keys());
-        let ports = BTreeSet::from_iter(
-            exposed.filter_map(|it| it.trim_end_matches("/tcp").parse::<u16>().ok()),
-        );
-        Ok(ports.into_iter().collect())
+        Ok(config["config"][name]
+            .as_object()
+            .into_iter()
+            .flat_map(|it| it.keys().cloned())
+            .collect())
     }
 
     /// Those of the recipe, and those that both builders have for the cache.

@@ -1,4 +1,5 @@
 //! Pins a project's images of other registries, so that all instances run one build, and a rollback finds it.
+//! The same lookup tells which `VOLUME`s have to outlast updates.
 
 use std::collections::BTreeSet;
 
@@ -26,33 +27,36 @@ pub(super) enum Lookup {
 
 /// Other images keep the digest that the project has for them, or have none.
 pub(super) async fn pin(master: &str, stack: &mut Stack, before: &Running, lookup: Lookup) {
-    let engines = stack.apps.iter().map(|app| &app.get("container")["docker"]);
-    // One that is pulled at each start is meant to change.
-    let names = engines.filter(|it| it["forcePullImage"] != true).map(|it| text(&it["image"]));
-    let is_tag = |name: &&str| {
-        ImageName::parse(name).is_ok_and(|it| !it.is_of_cluster() && it.digest().is_none())
-    };
-    let (images, id) = (BTreeSet::from_iter(names.filter(is_tag).map(str::to_owned)), &stack.id);
-    let digest_of = async |image: &String| {
+    let names = stack.apps.iter().map(|app| text(&app.get("container")["docker"]["image"]));
+    let is_foreign = |name: &&str| ImageName::parse(name).is_ok_and(|it| !it.is_of_cluster());
+    let (images, id) =
+        (BTreeSet::from_iter(names.filter(is_foreign).map(str::to_owned)), &stack.id);
+    let find = async |image: &String| {
         let running = Vec::from_iter(
             before.apps().filter(|it| it["container"]["docker"]["image"] == **image),
         );
         let kept = running.iter().find_map(|it| text(&it["labels"][IMAGE]).split_once('@'));
         let found = match lookup == Lookup::All || lookup == Lookup::New && running.is_empty() {
-            true => look_up(master, id, image).await,
-            false => None,
+            true => look_up(master, id, image).await.unwrap_or_default(),
+            false => CurrentDigest::default(),
         };
-        found.or_else(|| kept.map(|it| it.1.to_owned()))
+        (found.digest.or_else(|| kept.map(|it| it.1.to_owned())), found.volumes)
     };
-    let digests = join_all(images.iter().map(digest_of)).await;
-    for (image, digest) in images.iter().zip(digests) {
-        if let Some(digest) = digest {
+    let all = join_all(images.iter().map(find)).await;
+    for (image, (digest, volumes)) in images.iter().zip(all) {
+        if let Some(digest) = digest.filter(|_| !image.contains('@')) {
             stack.pin(image, &digest);
         }
+        keep_volumes(stack, image, &volumes);
     }
 }
 
-async fn look_up(master: &str, project: &str, image: &str) -> Option<String> {
+/// `paths` are the image's `VOLUME`s.
+pub(super) fn keep_volumes(stack: &mut Stack, image: &str, paths: &[String]) {
+    stack.keep_image_volumes(image, paths).iter().for_each(|line| errln!("{}", escape(line)));
+}
+
+async fn look_up(master: &str, project: &str, image: &str) -> Option<CurrentDigest> {
     let asking = async {
         let namespace = namespace_of(master, project).await?;
         let path = format!("/images/digest?namespace={namespace}&image={}", encoded(image));
@@ -60,9 +64,9 @@ async fn look_up(master: &str, project: &str, image: &str) -> Option<String> {
     };
     let warn = |failure: meros_cli_shared::failure::Failure| {
         errln!(
-            "warning: {image} keeps its tag, since its digest is unknown: {}",
+            "warning: {image} isn't pinned, and its VOLUMEs end with each update: {}",
             escape(failure.what())
         );
     };
-    asking.await.map_err(warn).ok()?.digest
+    asking.await.map_err(warn).ok()
 }

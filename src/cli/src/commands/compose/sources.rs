@@ -36,6 +36,9 @@ impl<'a> Unsent<'a> {
         for (image, recipe) in &sources.builds {
             let build = Build::prepare(cluster, Tag::parse(image)?, recipe, options).await?;
             stack.pin(image, build.unchanged().unwrap_or(UNBUILT));
+            if let Some(digest) = build.unchanged() {
+                super::pins::keep_volumes(stack, image, &build.volumes(digest).await?);
+            }
             builds.push(build);
         }
         Ok(Self { builds, files })
@@ -65,8 +68,10 @@ impl<'a> Unsent<'a> {
         batch: &Api,
         stack: &mut Stack,
     ) -> Result<bool, Failure> {
-        for build in &self.builds {
-            stack.pin(&build.tag.to_string(), &build.finish(cluster, batch).await?);
+        for build in self.builds.iter().filter(|it| it.unchanged().is_none()) {
+            let (image, digest) = (build.tag.to_string(), build.finish(cluster, batch).await?);
+            stack.pin(&image, &digest);
+            super::pins::keep_volumes(stack, &image, &build.volumes(&digest).await?);
         }
         // After the builds, which may take longer than `meros image prune` spares new files.
         if !self.files.is_empty() {

@@ -27,14 +27,15 @@ pub(super) async fn remove(
     own: &OwnVolumes,
     flags: &ChangeFlags,
 ) -> Result<(), Failure> {
-    if own.is_empty() {
-        return Ok(());
-    }
     let master = &flags.change.cluster.master;
-    let all = all(master, project).await?.into_iter().map(|it| (it.key.name.clone(), it));
+    let all = match all(master, project).await {
+        // Only Marathon may be within reach, and then no service has got a volume unasked.
+        Err(_) if own.is_empty() => return Ok(()),
+        all => all?.into_iter().map(|it| (it.key.name.clone(), it)),
+    };
     let mut all = BTreeMap::from_iter(all);
     // The highest number first, so that a repeated command finds the rest.
-    let names = own.names(|it| all.contains_key(it)).into_iter().rev();
+    let names = own.names(&all.keys().map(String::as_str).collect()).into_iter().rev();
     let found = names.filter_map(|it| all.remove(&it));
     let found = Vec::from_iter(found.map(|it| (Volume::KIND, it)));
     if !flags.change.format.is_data() {

@@ -7,6 +7,7 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::namespace_of;
+use meros_cli_shared::output::terminal::escape;
 use meros_draft::builds::image_name;
 use meros_draft::domains::domain;
 use meros_draft::json::{items, text};
@@ -19,6 +20,10 @@ use super::Flags;
 
 /// Of several exposed ports, a site is most likely at the first of these.
 const WEB_PORTS: [u16; 5] = [80, 8080, 8000, 3000, 5000];
+
+/// With one of these options, the user says where data is, or wants instances on several hosts.
+const CHOICES_OF_VOLUMES: [&str; 7] =
+    ["-v", "--volume", "--mount", "--tmpfs", "--replicas", "--mode", "--autoscale"];
 
 /// Returns the app's id.
 pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
@@ -57,6 +62,13 @@ pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
         check_ports(&app, &build.exposed_ports(before).await?, &exposed)?;
     }
     let mut options = port_options(&flags, action, &exposed, has_ports)?;
+    if action == Action::Create && !starts_with_any(&flags.app_options, &CHOICES_OF_VOLUMES) {
+        for path in build.volumes(&digest).await? {
+            let volume = format!("{}_{:.60}", build.tag.name, image_name(&path));
+            errln!("the image's VOLUME {} becomes the volume {volume}", escape(&path));
+            options.push(format!("--volume={volume}:{path}"));
+        }
+    }
     options.extend(flags.domain_rm.iter().map(|name| format!("--domain-rm={name}")));
     options.push(format!("--label={IMAGE}={}@{digest}", build.tag));
     options.extend(flags.app_options);
@@ -96,7 +108,10 @@ fn names_ports(flags: &Flags) -> bool {
 }
 
 fn chooses_ports(options: &[String]) -> bool {
-    let starts = ["-p", "--publish", "--domain", "--network"];
+    starts_with_any(options, &["-p", "--publish", "--domain", "--network"])
+}
+
+fn starts_with_any(options: &[String], starts: &[&str]) -> bool {
     options.iter().any(|word| starts.iter().any(|it| word.starts_with(it)))
 }
 
