@@ -87,9 +87,22 @@ pub(super) fn remedy(container: &Container<'_>, source: &Path) -> String {
         }
         _ => String::new(),
     };
+    if is_of_system(source) {
+        return format!("They are the host's own, so don't change their owners{other}.");
+    }
     format!(
         "If the files are only for this app, run `chown -R {uid}:{gid} {source:?}` on the host{other}."
     )
+}
+
+/// Whether other owners there would break the host.
+fn is_of_system(path: &Path) -> bool {
+    let whole = [
+        "/bin", "/boot", "/dev", "/etc", "/lib", "/proc", "/run", "/sbin", "/sys", "/usr",
+        "/var/run",
+    ];
+    let shared = ["/", "/home", "/opt", "/root", "/tmp", "/var", "/var/lib", "/var/log"];
+    whole.iter().any(|top| path.starts_with(top)) || shared.iter().any(|it| path == Path::new(it))
 }
 
 /// The exchange with all other ids unchanged, and without those for an agent that lacks them.
@@ -99,4 +112,17 @@ fn id_maps(first: u32) -> [String; 2] {
     let whole =
         others.fold(exchange.clone(), |all, (id, count)| format!("{all}{id} {id} {count}\n"));
     [whole, exchange]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nobody_is_told_to_give_the_hosts_own_files_away() {
+        assert!(["/", "/proc", "/etc/ssl", "/var/log/"].iter().all(|it| is_of_system(it.as_ref())));
+        assert!(
+            !["/data", "/var/lib/app", "/home/me/site"].iter().any(|it| is_of_system(it.as_ref()))
+        );
+    }
 }
