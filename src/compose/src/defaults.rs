@@ -12,7 +12,7 @@ use meros_draft::networks::{DEFAULT, names};
 use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_DOMAINS, COMPOSE_SERVICE, DNS_SEARCH};
 use serde_json::Value;
 
-use crate::folders::Choice;
+use crate::folder_choice::Choice;
 use crate::networks::Fabric;
 use crate::node::Node;
 use crate::project::Project;

@@ -1,8 +1,8 @@
-//! Completes a project's definitions with the digests of its images and files.
+//! Completes a project's definitions with the digests of its images and files, and with what its images declare.
 
 use meros_draft::Draft;
 use meros_draft::json::text;
-use meros_proto::labels::{FILES, IMAGE};
+use meros_proto::labels::{COMPOSE_SERVICE, FILES, IMAGE};
 
 use crate::stack::Stack;
 
@@ -24,6 +24,20 @@ impl Stack {
                 *own = pinned.clone().into();
             }
         }
+    }
+
+    /// Gives the new services with `image` a volume at each of its `paths`. Returns a notice for each.
+    pub fn keep_image_volumes(&mut self, image: &str, paths: &[String]) -> Vec<String> {
+        let mut notices = Vec::new();
+        for app in self.apps.iter_mut().filter(|it| it.get("container")["docker"]["image"] == image)
+        {
+            let mut all = self.candidates.iter_mut();
+            if let Some(candidate) = all.find(|it| app.get("labels")[COMPOSE_SERVICE] == it.service)
+            {
+                notices.extend(paths.iter().filter_map(|path| candidate.add(app, path)));
+            }
+        }
+        notices
     }
 
     /// Puts the digest of an [`Upload`](crate::Upload) in the place of its placeholder.

@@ -5,26 +5,13 @@
 
 use std::path::Path;
 
-use meros_draft::Draft;
-use meros_draft::builds::image_name;
-use meros_draft::named_volumes;
-use meros_proto::labels::COMPOSE_SERVICE;
-
 use crate::autoscale;
 use crate::kind::Kind;
 use crate::node::{Node, count};
-use crate::project::Project;
 use crate::report::Checked;
 use crate::service::Service;
-use crate::stack::Stack;
-use crate::storage::is_on_each_agent;
-
-/// The last part of a service's image, and its tag.
-pub(crate) fn name_and_tag(service: &Node) -> (&str, &str) {
-    let image = service.text_at("image").ok().flatten().unwrap_or_default();
-    let last = image.split('@').next().and_then(|it| it.rsplit('/').next()).unwrap_or_default();
-    last.split_once(':').unwrap_or((last, ""))
-}
+use crate::service_keys::{is_on_each_agent, name_and_tag};
+use crate::volume_candidate::{Candidate, prefix};
 
 fn data_directory(service: &Node) -> Option<&'static str> {
     let (name, tag) = name_and_tag(service);
@@ -43,36 +30,6 @@ fn data_directory(service: &Node) -> Option<&'static str> {
         "azure-sql-edge" => Some("/var/opt/mssql"),
         "server" if has("mssql/") => Some("/var/opt/mssql"),
         _ => None,
-    }
-}
-
-/// The names of a service's volumes begin so, and end with their paths.
-pub(crate) fn prefix(project: &Project, service: &str) -> String {
-    format!("{:.40}_service_{:.30}_", project.name, image_name(service))
-}
-
-/// A service that can have such volumes.
-#[derive(Debug)]
-pub(crate) struct Candidate {
-    service: String,
-    prefix: String,
-    /// Where its file mounts something.
-    targets: Vec<String>,
-}
-
-impl Candidate {
-    /// Returns a notice, unless the path has a mount already.
-    fn add(&mut self, app: &mut Draft, path: &str) -> Option<String> {
-        let path = path.trim_end_matches('/');
-        if !path.starts_with('/') || self.targets.iter().any(|it| Path::new(path).starts_with(it)) {
-            return None;
-        }
-        let volume = format!("{}{:.48}", self.prefix, image_name(path));
-        let reference = named_volumes::reference(&volume, None, [], false).ok()?;
-        let place = app.option("/container").unwrap_or_default();
-        named_volumes::add(app, &reference, path, (false, false), &place);
-        self.targets.push(path.to_owned());
-        Some(format!("{} names no volume for {path}, and gets the volume {volume}", self.service))
     }
 }
 
@@ -108,20 +65,4 @@ pub(crate) fn map(service: &mut Service<'_>, targets: Vec<String>) -> Checked<Ve
         service.sources.candidates.push(candidate);
     }
     Ok(added)
-}
-
-impl Stack {
-    /// Gives the new services with `image` a volume at each of its `paths`. Returns a notice for each.
-    pub fn keep_image_volumes(&mut self, image: &str, paths: &[String]) -> Vec<String> {
-        let mut notices = Vec::new();
-        for app in self.apps.iter_mut().filter(|it| it.get("container")["docker"]["image"] == image)
-        {
-            let mut all = self.candidates.iter_mut();
-            if let Some(candidate) = all.find(|it| app.get("labels")[COMPOSE_SERVICE] == it.service)
-            {
-                notices.extend(paths.iter().filter_map(|path| candidate.add(app, path)));
-            }
-        }
-        notices
-    }
 }

@@ -78,7 +78,7 @@ impl<'a> Kinds<'a> {
             || self.referred_to.contains(name)
             || node.text_at("deploy.mode") == Ok(Some("global"))
             || node.get("gpus").or(node.get("deploy.resources.reservations.devices")).is_some()
-            || crate::ordered::is_on(node)
+            || crate::service_keys::is_ordered(node)
             || storage::has_persistent(project, node)
             || deployed.has_app(name)
             || !deployed.runs_jobs;

@@ -26,6 +26,8 @@ mod deploy;
 mod digests;
 mod domains;
 mod files;
+mod folder_choice;
+mod folder_mounts;
 mod folders;
 mod health;
 mod hooks;
@@ -45,10 +47,12 @@ mod ports;
 mod restart;
 mod secrets;
 mod service;
+mod service_keys;
 mod sources;
 mod stack;
 mod storage;
 mod values;
+mod volume_candidate;
 
 #[cfg(test)]
 mod tests;

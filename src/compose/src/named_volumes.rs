@@ -12,8 +12,9 @@ use crate::defaults::Deployed;
 use crate::node::Node;
 use crate::project::Project;
 use crate::report::Checked;
-use crate::storage::{SIZE, is_on_each_agent, source_of};
-use crate::{folders, implied_volumes, ordered};
+use crate::service_keys::{self, is_on_each_agent, source_of};
+use crate::storage::SIZE;
+use crate::{folders, volume_candidate};
 
 /// The key of a top-level volume that all numbers of an ordered service use.
 const SHARED: &str = "x-meros-shared";
@@ -89,7 +90,7 @@ impl<'a> Declared<'a> {
 
     /// Fails if `service` expects the data of an ordered service that has a volume for each number.
     pub(crate) fn check_sharing(&self, service: &str, at: &Node) -> Checked {
-        match self.users().find(|it| it.0 != service && ordered::is_on(&it.1)) {
+        match self.users().find(|it| it.0 != service && service_keys::is_ordered(&it.1)) {
             Some((owner, _)) if !self.is_shared()? => Err(at.message(format_args!(
                 "each number of {owner} has its own; with '{SHARED}: true' all use one volume"
             ))),
@@ -130,7 +131,8 @@ impl OwnVolumes {
             let it = Declared::new(project, key, node);
             let is_meant = services.is_empty() || it.users().any(|it| services.contains(&it.0));
             let is_own = !is_external(node).ok()? && node.get(SIZE).is_none();
-            let is_numbered = !it.is_shared().ok()? && it.users().any(|it| ordered::is_on(&it.1));
+            let is_numbered =
+                !it.is_shared().ok()? && it.users().any(|it| service_keys::is_ordered(&it.1));
             (is_meant && is_own).then_some((it.name().ok()?, is_numbered))
         };
         let all = project.root.entries_at("volumes").unwrap_or_default();
@@ -140,7 +142,7 @@ impl OwnVolumes {
         let meant = meant.filter(|it| services.is_empty() || services.contains(&it.0));
         Self {
             names: all.iter().filter_map(own).chain(unnamed).collect(),
-            prefixes: meant.map(|it| implied_volumes::prefix(project, &it.0)).collect(),
+            prefixes: meant.map(|it| volume_candidate::prefix(project, &it.0)).collect(),
         }
     }
 

@@ -7,17 +7,11 @@ use crate::kind::Kind;
 use crate::node::{Content, Node, count, switch};
 use crate::report::Checked;
 use crate::service::Service;
-
-const KEY: &str = "x-meros-ordered";
-
-/// Whether a service has the key, and doesn't turn it off.
-pub(crate) fn is_on(service: &Node) -> bool {
-    service.get(KEY).is_some_and(|it| it.is_map() || it.parse(switch) != Ok(false))
-}
+use crate::service_keys::{ORDERED, is_ordered};
 
 pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     let whole = service.node;
-    let Some(node) = whole.get(KEY).filter(|_| is_on(whole)) else { return Ok(()) };
+    let Some(node) = whole.get(ORDERED).filter(|_| is_ordered(whole)) else { return Ok(()) };
     if service.kind != Kind::App {
         return Err(node.message("a job can't be ordered"));
     }

@@ -9,7 +9,7 @@ use crate::defaults::{Defaults, Deployed, KEPT};
 use crate::folders::Plan;
 use crate::kind::Kind;
 use crate::names::ServiceNames;
-use crate::node::Node;
+use crate::node::{Node, count};
 use crate::project::Project;
 use crate::report::{Checked, Report};
 use crate::sources::LocalSources;
@@ -61,6 +61,13 @@ impl Service<'_> {
         match is_of_docker && !self.deployed.has_docker && !self.deployed.has_app(self.name) {
             true => Err(node.message("no agent has a Docker daemon, so there is no such path: leave this service out, or the mount. Instead of a proxy that reads labels, use --domain")),
             false => Ok(()),
+        }
+    }
+
+    pub(crate) fn warn_of_replicas(&mut self, mount: &Node) {
+        let replicas = self.node.get("deploy.replicas").or(self.node.get("scale"));
+        if replicas.is_some_and(|it| it.parse(count).is_ok_and(|it| it > 1)) {
+            self.report.warn(mount, "all replicas run on the agent that has this volume");
         }
     }
 

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use meros_archive::Selection;
 use meros_draft::builds::Recipe;
 
+use crate::volume_candidate::Candidate;
+
 /// Those of a [`Stack`](crate::Stack).
 #[derive(Debug, Default)]
 pub struct LocalSources {
@@ -14,7 +16,7 @@ pub struct LocalSources {
     pub uploads: Vec<Upload>,
     /// A sentence for each folder whose choice is new.
     pub choices: BTreeMap<String, String>,
-    pub(crate) candidates: Vec<crate::implied_volumes::Candidate>,
+    pub(crate) candidates: Vec<Candidate>,
 }
 
 /// A file or folder that is sent.

@@ -22,6 +22,7 @@ use crate::report::{Checked, Report};
 use crate::service::Service;
 use crate::sources::LocalSources;
 use crate::values::Values;
+use crate::volume_candidate::Candidate;
 use crate::yaml::Budget;
 use crate::{mapping, networks, ports};
 
@@ -54,7 +55,7 @@ pub struct Stack {
     /// The names of the files' other services.
     pub others: BTreeSet<String>,
     /// The services that get a volume for each `VOLUME`, once their images are known.
-    pub(crate) candidates: Vec<crate::implied_volumes::Candidate>,
+    pub(crate) candidates: Vec<Candidate>,
 }
 
 impl Stack {

@@ -8,13 +8,14 @@ use meros_proto::placeholders;
 use serde_json::json;
 
 use crate::defaults::{Defaults, KEPT};
-use crate::folders::Folder;
+use crate::folder_mounts::Folder;
+use crate::implied_volumes;
 use crate::named_volumes::{Choice, Declared};
-use crate::node::{Node, count, switch};
+use crate::node::{Node, switch};
 use crate::project::Project;
 use crate::report::Checked;
 use crate::service::{Service, definition};
-use crate::{implied_volumes, ordered};
+use crate::service_keys::{self, source_of};
 
 /// The key of a top-level volume that makes it a persistent volume of Marathon.
 pub(crate) const SIZE: &str = "x-meros-size";
@@ -152,11 +153,6 @@ pub(crate) fn has_persistent(project: &Project, service: &Node) -> bool {
         let volume = project.root.get("volumes").and_then(|all| all.entry(source_of(item)));
         volume.is_some_and(|volume| volume.get(SIZE).is_some())
     })
-}
-
-pub(crate) fn source_of(item: &Node) -> &str {
-    let source = item.get("source").unwrap_or(item).text().unwrap_or_default();
-    source.split(':').next().unwrap_or_default()
 }
 
 fn read<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Mount<'a>> {
@@ -310,27 +306,13 @@ fn named(service: &mut Service<'_>, mount: &Mount<'_>) -> Checked {
     if placeholders::are_in(mount.target) {
         return Err(mount.node.message("the target of a named volume can't have a template"));
     }
-    let is_shared = ordered::is_on(service.node) && declared.is_shared()?;
-    if !reference.spec.is_shared() && (is_shared || !ordered::is_on(service.node)) {
-        warn_of_replicas(service, mount.node);
+    let is_shared = service_keys::is_ordered(service.node) && declared.is_shared()?;
+    if !reference.spec.is_shared() && (is_shared || !service_keys::is_ordered(service.node)) {
+        service.warn_of_replicas(mount.node);
     }
     let (modes, place) = ((mount.is_read_only, is_shared), mount.node.place());
     named_volumes::add(&mut service.draft, &reference, mount.target, modes, &place);
     Ok(())
-}
-
-pub(crate) fn warn_of_replicas(service: &mut Service<'_>, mount: &Node) {
-    let replicas = service.node.get("deploy.replicas").or(service.node.get("scale"));
-    if replicas.is_some_and(|it| it.parse(count).is_ok_and(|it| it > 1)) {
-        service.report.warn(mount, "all replicas run on the agent that has this volume");
-    }
-}
-
-/// Whether a service's tasks can't all be with one volume.
-pub(crate) fn is_on_each_agent(service: &Node) -> bool {
-    service.text_at("deploy.mode").is_ok_and(|it| it.is_some_and(|it| it.starts_with("global")))
-        || service.get("deploy.placement.max_replicas_per_node").is_some()
-            && !ordered::is_on(service)
 }
 
 /// Docker's own volume `name`, for the reason `why`.

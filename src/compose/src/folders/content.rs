@@ -44,7 +44,7 @@ fn tracked(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// The files in a folder that no ignore file excludes.
-pub(super) fn files(project: &Project, path: &Path) -> Result<Vec<PathBuf>, String> {
+pub(crate) fn files(project: &Project, path: &Path) -> Result<Vec<PathBuf>, String> {
     if !path.exists() {
         return Ok(Vec::new());
     }

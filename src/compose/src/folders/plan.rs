@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use meros_archive::{Selection, is_sqlite_name};
 use meros_volumes::database_with_files;
 
-use super::binds::{Bind, binds, name_of, volume_name};
-use super::choice::Choice;
+use super::binds::{Bind, binds, volume_name};
 use super::content;
 use crate::defaults::Deployed;
+use crate::folder_choice::Choice;
 use crate::node::normalised;
 use crate::project::Project;
 use crate::report::Checked;
@@ -35,17 +35,17 @@ const OF_SYSTEM: [&str; 13] = [
 
 /// Empty unless the project's files leave the user's machine.
 #[derive(Debug, Default)]
-pub(crate) struct Plan(pub(super) BTreeMap<PathBuf, Checked<Decision>>);
+pub(crate) struct Plan(pub(crate) BTreeMap<PathBuf, Checked<Decision>>);
 
 #[derive(Debug, Clone)]
-pub(super) struct Decision {
+pub(crate) struct Decision {
     /// As the label has it.
-    pub(super) name: String,
-    pub(super) choice: Choice,
+    pub(crate) name: String,
+    pub(crate) choice: Choice,
     /// What is sent, if anything is.
-    pub(super) selection: Option<Selection>,
+    pub(crate) selection: Option<Selection>,
     /// For the user, if the choice is new.
-    pub(super) notice: Option<String>,
+    pub(crate) notice: Option<String>,
 }
 
 /// One path while it is decided.
@@ -74,7 +74,7 @@ impl Plan {
         for (&path, own) in &by_path {
             let around = path.ancestors().skip(1).filter_map(|it| by_path.get(it)).flatten();
             let outer = around.filter(|it| it.is_absolute == own[0].is_absolute).copied().collect();
-            let name = name_of(project, path, own[0].is_absolute);
+            let name = own[0].name.clone();
             let case = Case { project, deployed, path, name, own: own.clone(), outer };
             let decision = case.decide(&plan).and_then(|it| case.take_volume(it, &mut volumes));
             plan.0.insert(path.to_owned(), decision);
@@ -86,7 +86,10 @@ impl Plan {
     /// A part of a mounted folder keeps its own volume when no service names it any more.
     fn keep_parts(&mut self, project: &Project, deployed: &Deployed) {
         for (name, &choice) in deployed.folders.iter().filter(|it| *it.1 == Choice::Merge) {
-            let path = normalised(&project.directory.join(name));
+            let path = match name.starts_with('~') {
+                true => project.root.resolve(name),
+                false => normalised(&project.directory.join(name)),
+            };
             self.0.entry(path).or_insert_with_key(|path| {
                 let has_files = content::files(project, path).is_ok_and(|it| !it.is_empty());
                 let selection = has_files.then(|| content::of_git(project, path).keeping_files());
@@ -96,7 +99,7 @@ impl Plan {
     }
 
     /// The folders below `top` that a mount of it must show as the others see them.
-    pub(super) fn parts<'a>(
+    pub(crate) fn parts<'a>(
         &'a self,
         top: &'a Path,
     ) -> impl Iterator<Item = (&'a Path, &'a Decision)> {

@@ -28,6 +28,7 @@ fn content_is_sent_and_data_becomes_a_volume() {
         ("nginx", "./sub:/usr/share/nginx/html", &["sub/index.html"], "send"),
         ("odoo", "./sub:/etc/odoo", &["sub/odoo.conf"], "merge"),
         ("pihole", "./sub:/etc/pihole", &[], "volume"),
+        ("app", "~/no-such-folder-of-meros:/data", &[], "volume"),
         ("app", "/srv/data:/data", &[], "tied"),
         ("nginx", "./sub:/www:ro", &[], "send"),
         ("nginx", "./sub:/www", &[], "volume"),

@@ -1,5 +1,7 @@
 //! Gives a service a path as the plan has decided.
 
+mod dependencies;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -9,15 +11,12 @@ use meros_proto::labels::{COMPOSE_FOLDERS, FILES};
 use meros_volumes::SentFiles;
 use serde_json::{Value, json};
 
-use super::binds::volume_name;
-use super::choice::Choice;
-use super::dependencies;
-use super::plan::Decision;
+use crate::folder_choice::Choice;
+use crate::folders::{Decision, volume_name};
 use crate::node::Node;
 use crate::report::Checked;
 use crate::service::Service;
 use crate::sources::Upload;
-use crate::storage::warn_of_replicas;
 
 /// A service's mount of a path.
 #[derive(Clone, Copy)]
@@ -45,8 +44,8 @@ impl Folder<'_> {
             !between.any(|it| it.to_str().is_some_and(|it| targets.contains(it)))
         };
         if decision.choice.is_volume() {
-            if !crate::ordered::is_on(service.node) {
-                warn_of_replicas(service, self.node);
+            if !crate::service_keys::is_ordered(service.node) {
+                service.warn_of_replicas(self.node);
             }
             let parts = plan
                 .parts(self.path)

@@ -7,8 +7,8 @@ use std::path::Path;
 use meros_draft::builds::Dockerfile;
 use meros_draft::json::text;
 
-use super::content;
 use crate::files::read_text;
+use crate::folders::content;
 use crate::service::Service;
 
 /// The file that lists them, their folder, and the commands of a Dockerfile that fill it.
