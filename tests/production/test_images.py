@@ -68,6 +68,10 @@ services:
     volumes: [".:/app"]
     restart: always
     stop_grace_period: 0s
+  worker:
+    build: .
+    restart: always
+    stop_grace_period: 0s
   web:
     image: busybox
     command: httpd -f -p 8000 -h /www
@@ -394,7 +398,8 @@ class Deploy(WithMember):
         files |= {".gitignore": "node_modules\nmedia\n", "node_modules/own": "x", "media/own": "x", "main.js": "one", "old.js": "x"}
         for name, text in files.items():
             self.write(f"blog/{name}", text)
-        self.assertIn(". is merged into the volume blog_dir", self.deploy("blog"))
+        self.assertEqual(re.findall(r"\. is merged into the volume blog_dir|building", self.deploy("blog"))[1:], ["building"])
+        self.assertEqual(self.member("exec blog/worker -- cat /app/node_modules/library"), "as by npm ci\n")
         self.member("exec blog/app -- sh -c 'echo picture >/app/media/upload && echo row >/app/rows && echo kept >/state/a'")
         self.write("blog/main.js", "two")
         (self.folder / "blog/old.js").unlink()

@@ -54,7 +54,8 @@ buildah build --isolation chroot --network host --layers --format docker --tag "
     --file sources/Dockerfile --ignorefile sources/ignore "$@" sources/context </dev/null 9>&-
 
 # The layout keeps the compressed layers for the next build. Its configuration would lack the HEALTHCHECK.
-buildah push --quiet --digestfile digest "$(cat id)" "oci:$layout:last"
+echo "compressing the new layers"
+buildah push --quiet --compression-level 1 --digestfile digest "$(cat id)" "oci:$layout:last"
 buildah inspect --type image --format '{{.Config}}' "$(cat id)" >image/config.json
 cp "$layout/blobs/sha256/$(cut -d : -f 2 digest)" image/manifest.json
 for blob in "$layout"/blobs/sha256/*; do

@@ -122,6 +122,17 @@ impl<'a> Build<'a> {
         }
     }
 
+    /// Tags the image of one of `finished` that has the same sources, and returns its digest.
+    pub async fn take_over(&self, finished: &[&Self]) -> Result<Option<String>, Failure> {
+        let Some(twin) = finished.iter().find(|it| it.recipe == self.recipe) else {
+            return Ok(None);
+        };
+        match self.registry.manifest(&twin.tag).await? {
+            Some((_, manifest)) => self.registry.put(&self.tag, &manifest).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
     /// The TCP ports that the build `digest` of the image exposes, the lowest first.
     pub async fn exposed_ports(&self, digest: &str) -> Result<Vec<u16>, Failure> {
         let exposed = self.keys_of_setting(digest, "ExposedPorts").await?.into_iter();

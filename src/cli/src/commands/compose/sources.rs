@@ -68,8 +68,13 @@ impl<'a> Unsent<'a> {
         batch: &Api,
         stack: &mut Stack,
     ) -> Result<bool, Failure> {
-        for build in self.builds.iter().filter(|it| it.unchanged().is_none()) {
-            let (image, digest) = (build.tag.to_string(), build.finish(cluster, batch).await?);
+        let changed = Vec::from_iter(self.builds.iter().filter(|it| it.unchanged().is_none()));
+        for (index, build) in changed.iter().enumerate() {
+            let digest = match build.take_over(&changed[..index]).await? {
+                Some(digest) => digest,
+                None => build.finish(cluster, batch).await?,
+            };
+            let image = build.tag.to_string();
             stack.pin(&image, &digest);
             super::pins::keep_volumes(stack, &image, &build.volumes(&digest).await?);
         }
