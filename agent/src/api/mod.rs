@@ -22,6 +22,7 @@ mod operator;
 mod paths;
 mod pulls;
 mod reads;
+mod recognition;
 mod serve;
 mod session_input;
 mod sessions;
@@ -55,8 +56,11 @@ use meros_agent_storage::volumes::Volumes;
 use meros_plugin_api::authn::Realm;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
+use meros_proto::error_code::ErrorCode;
 use meros_runtime::http::{Query, media};
 use meros_runtime::runner::RunnerMetrics;
+use meros_runtime::server::Connection;
+use meros_runtime::tls::accept::TLS_REQUIRED;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -115,6 +119,7 @@ pub(crate) struct Request {
     /// Instead of `body`, if that is a stream of records.
     pub(crate) records: Option<session_input::Records>,
     pub(crate) caller: Caller,
+    connection: Connection,
     /// Cancelled when the agent stops, for responses without an end.
     stopping: CancellationToken,
 }
@@ -209,7 +214,7 @@ impl Api {
     pub(crate) async fn answer(&self, mut request: Request) -> Answer {
         let path = canonical(&request.path, self.host.number);
         let route = Route::at(&path);
-        let admitted = self.authenticate(&path, &mut request);
+        let admitted = self.authenticate(&path, &mut request).await;
         let may_change = match route {
             // The calls of executors are too many for the audit log.
             Some(Route::Executor | Route::Health | Route::Version) => false,
@@ -240,7 +245,7 @@ impl Api {
     }
 
     /// Applies the firewall rules, and authenticates the request's caller.
-    fn authenticate(&self, path: &str, request: &mut Request) -> Result<(), Answer> {
+    async fn authenticate(&self, path: &str, request: &mut Request) -> Result<(), Answer> {
         let route = Route::at(path);
         // An operator who has closed the way to run commands has closed these too.
         let is_session = route.is_some_and(Route::is_session);
@@ -253,6 +258,19 @@ impl Api {
             return Err(Answer::text(StatusCode::FORBIDDEN, refusal));
         }
         let Some(realm) = realm_of(route, self.guard.is_cluster()) else { return Ok(()) };
+        // Toil's executor reads the state before it subscribes.
+        if matches!(route, Some(Route::Executor | Route::State))
+            && self.guard.is_cluster()
+            && request.header("authorization").is_none()
+            && let Some(executor) = Box::pin(self.recognize(&request.connection)).await?
+        {
+            request.caller = executor;
+            return Ok(());
+        }
+        if route == Some(Route::State) && request.connection.is_restricted {
+            let refusal = Answer::text(StatusCode::BAD_REQUEST, TLS_REQUIRED);
+            return Err(refusal.with_code(Some(ErrorCode::TlsRequired)));
+        }
         if realm == Realm::AgentExecutor && self.may_be_tokenless(request) {
             // Only its body says which executor it is from.
             return Ok(());
@@ -268,7 +286,9 @@ impl Api {
     }
 
     fn may_be_tokenless(&self, request: &Request) -> bool {
-        !self.tokenless.is_empty() && request.header("authorization").is_none()
+        !self.tokenless.is_empty()
+            && request.header("authorization").is_none()
+            && request.caller.claims.is_empty()
     }
 
     async fn read_and_route(&self, route: Option<Route>, request: &mut Request) -> Answer {

@@ -115,6 +115,7 @@ fn request(
         body: Bytes::new(),
         records,
         caller,
+        connection,
         stopping,
     }
 }

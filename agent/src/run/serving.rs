@@ -58,9 +58,10 @@ impl Listeners {
 }
 
 /// Executors are told an address without a scheme, and speak plain text to it. They may be on a bridge. Those
-/// that launch nested containers also use the operator API.
+/// that launch nested containers also use the operator API. The API gives the state in plain text only to executors.
 fn needs_no_tls(path: &str, connection: &Connection) -> bool {
     path == Route::Health.path()
+        || path == Route::State.path()
         || path.ends_with(Route::Executor.path())
         || (connection.is_local && path.ends_with(Route::Operator.path()))
 }

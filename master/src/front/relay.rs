@@ -11,6 +11,7 @@ use meros_access::{Audience, Guard, Subject, api_token};
 use meros_master_term::request::Request;
 use meros_master_term::respond;
 use meros_runtime::client::role::{self, Answer};
+use meros_runtime::http::HOP_BY_HOP;
 use meros_runtime::server::BoxError;
 use meros_web::front::{PEER_HEADER, UNREACHABLE_HEADER};
 use warp::reply::{Reply as _, Response};
@@ -18,9 +19,6 @@ use warp::reply::{Reply as _, Response};
 use super::session::PROOF_HEADER;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-/// They concern one connection.
-const HOP_BY_HOP: [&str; 7] =
-    ["connection", "expect", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"];
 /// This master has acted on them.
 const HANDLED_HERE: [&str; 5] =
     ["authorization", "cookie", "origin", "sec-fetch-site", PROOF_HEADER];

@@ -17,6 +17,7 @@
 
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
+pub mod client_socket;
 pub mod clock;
 pub mod durable;
 pub mod inbox;

@@ -46,6 +46,11 @@ async fn kill_leaves(root: i32) {
     }
 }
 
+/// `root` and about a thousand of its descendants.
+pub(crate) fn processes(root: i32) -> impl Iterator<Item = i32> {
+    tree(root).into_iter().map(|(pid, _)| pid)
+}
+
 /// `root` and its descendants, parents first, each with whether it has no children.
 fn tree(root: i32) -> Vec<(i32, bool)> {
     let (mut open, mut found) = (vec![root], Vec::new());

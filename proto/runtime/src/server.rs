@@ -20,10 +20,12 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use meros_proto::caller::Caller;
 use meros_proto::error_code::ErrorCode;
 use meros_proto::versions::SERVER_HEADER;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::sync::OnceCell;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -97,13 +99,19 @@ pub async fn listen(address: SocketAddr) -> Result<(TcpListener, Bound), ListenE
 pub struct Connection {
     /// 0.0.0.0:0 for a Unix socket.
     pub peer: SocketAddr,
+    /// The address that the client has connected to.
+    pub own: SocketAddr,
     /// The client's kind of member, if it has a certificate of this cluster.
     pub party: Option<Party>,
     /// That certificate. A master may have revoked it.
     pub certificate: Option<Arc<Certificate>>,
     pub is_tls: bool,
+    /// Whether it is plain text on a port that requires TLS of most requests.
+    pub is_restricted: bool,
     /// Whether the client is on this host, and in the same network namespace if it uses TCP.
     pub is_local: bool,
+    /// For a server that recognizes its clients by their sockets, which it does once.
+    pub recognized: Arc<OnceCell<Option<Caller>>>,
     /// Closes the connection immediately, for peers that don't read any more. Cancelled at its end.
     pub cut: CancellationToken,
 }
@@ -111,7 +119,17 @@ pub struct Connection {
 impl Connection {
     /// In plain text, from another host.
     pub fn new(peer: SocketAddr, cut: CancellationToken) -> Self {
-        Self { peer, party: None, certificate: None, is_tls: false, is_local: false, cut }
+        Self {
+            peer,
+            own: SocketAddr::from(([0, 0, 0, 0], 0)),
+            party: None,
+            certificate: None,
+            is_tls: false,
+            is_restricted: false,
+            is_local: false,
+            recognized: Arc::default(),
+            cut,
+        }
     }
 }
 
@@ -243,8 +261,8 @@ fn checking_browsers(service: Served, policy: BrowserPolicy) -> Served {
     }))
 }
 
-fn text_answer(status: StatusCode, text: &'static str) -> Answer {
-    let mut answer = Response::new(Full::from(text).map_err(Into::into).boxed_unsync());
+pub fn text_answer(status: StatusCode, text: impl Into<Bytes>) -> Answer {
+    let mut answer = Response::new(Full::new(text.into()).map_err(Into::into).boxed_unsync());
     *answer.status_mut() = status;
     answer
 }
@@ -305,6 +323,7 @@ async fn serve_accepted(
         debug!(%error, "could not set the connection's options");
     }
     let Ok(own) = stream.local_addr() else { return };
+    connection.own = own;
     let peer = connection.peer.ip().to_canonical();
     connection.is_local = peer.is_loopback() || peer == own.ip().to_canonical();
     let mut shut_out = None;
@@ -345,6 +364,7 @@ async fn serve_accepted(
             }
         }
     };
+    connection.is_restricted = matches!(transport, Transport::Restricted(_));
     tokio::select! {
         biased;
         Some(()) = OptionFuture::from(shut_out) => debug!("closed a connection with a certificate of a stolen authority"),

@@ -22,3 +22,7 @@ pub use error_code::with_code;
 pub use gzip::gzip;
 pub use jsonp::jsonp;
 pub use query::{Query, percent_decoded};
+
+/// The headers that concern one connection, which a proxy doesn't pass on.
+pub const HOP_BY_HOP: [&str; 7] =
+    ["connection", "expect", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"];

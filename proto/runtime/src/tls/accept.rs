@@ -38,7 +38,7 @@ const REFUSAL_DELIVERY: Duration = Duration::from_secs(1);
 /// Accepted framed connections that may wait for their receiver.
 const FRAMED_MAX: usize = 16;
 
-pub(crate) const TLS_REQUIRED: &str = "This port speaks TLS only: ask with https://";
+pub const TLS_REQUIRED: &str = "This port speaks TLS only: ask with https://";
 
 /// The values of `--tls`: what a port accepts once the role has a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
