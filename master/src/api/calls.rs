@@ -88,9 +88,10 @@ fn update_framework(call: Call, framework: String, caller: &Caller) -> Result<Ch
     Ok(CheckedCall::UpdateFramework { framework, update: Box::new(update) })
 }
 
-/// A framework's principal must be the one that it authenticated as.
+/// A framework's principal must be the one that it authenticated as. That of a token replaces it instead.
 fn same_principal(info: &v1::FrameworkInfo, caller: &Caller) -> Result<(), String> {
     match (&caller.principal, &info.principal) {
+        _ if meros_access::Subject::of(caller).is_some() => Ok(()),
         (Some(caller), Some(info)) if caller != info => Err(format!(
             "Authenticated principal '{caller}' does not match principal '{info}' set in `FrameworkInfo`"
         )),

@@ -11,6 +11,7 @@ use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::FrameworkId;
 use meros_proto::v1::FrameworkInfo;
+use meros_proto::v1::framework_info::capability::Type as Capability;
 use meros_proto::v1::scheduler::call;
 
 use crate::api::Api;
@@ -27,7 +28,7 @@ pub(crate) fn subscribed(
         Err(error) => return (None, Err(format!("Invalid framework ID: {error}"))),
     };
     let info = call.framework_info.as_ref().expect("a call without it was refused");
-    let spec = FrameworkSpec::from_proto(&named(api, caller, info), &call.suppressed_roles)
+    let spec = FrameworkSpec::from_proto(&fitted(api, caller, info), &call.suppressed_roles)
         .map_err(|error| error.to_string())
         .and_then(|spec| permitted(api, caller, spec))
         .and_then(|spec| {
@@ -45,7 +46,7 @@ pub(crate) fn updated(
 ) -> Result<FrameworkSpec, Refusal> {
     let info = call.framework_info.as_ref().expect("a call without it was refused");
     let invalid = |why| Refusal::Invalid(format!("'UpdateFramework' call is not valid: {why}"));
-    let spec = FrameworkSpec::from_proto(&named(api, caller, info), &call.suppressed_roles)
+    let spec = FrameworkSpec::from_proto(&fitted(api, caller, info), &call.suppressed_roles)
         .map_err(invalid)?;
     let principal = spec.principal.clone().or_else(|| caller.principal.clone());
     permitted(api, caller, FrameworkSpec { principal, ..spec })
@@ -54,15 +55,24 @@ pub(crate) fn updated(
         .map_err(invalid)
 }
 
-/// DNS names end with the framework's name, so a member's gets its namespace appended.
-fn named<'a>(api: &Api, caller: &Caller, info: &'a FrameworkInfo) -> Cow<'a, FrameworkInfo> {
-    let subject = Subject::of(caller).filter(|_| api.guard.is_confined(caller));
-    let Some(subject) = subject else { return Cow::Borrowed(info) };
+/// Fits a framework to the caller's token. Old programs have no option for their principal, and often none for a role.
+fn fitted<'a>(api: &Api, caller: &Caller, info: &'a FrameworkInfo) -> Cow<'a, FrameworkInfo> {
+    let Some(subject) = Subject::of(caller) else { return Cow::Borrowed(info) };
+    let mut info = info.clone();
+    info.principal = info.principal.and(caller.principal.clone());
     let grants = subject.grants.iter().filter_map(|it| Grant::parse(it).ok());
     let mut own = grants.filter(|it| matches!(it.policy, Policy::Framework | Policy::Admin));
-    let Some(namespace) = own.find_map(|it| it.namespace) else { return Cow::Borrowed(info) };
-    let name = Some(meros_namespaces::framework_name(info.name(), namespace));
-    Cow::Owned(FrameworkInfo { name, ..info.clone() })
+    if let Some(namespace) =
+        own.find_map(|it| it.namespace).filter(|_| api.guard.is_confined(caller))
+    {
+        // DNS names end with the framework's name.
+        info.name = Some(meros_namespaces::framework_name(info.name(), namespace));
+        let has_roles = info.capabilities.iter().any(|it| it.r#type() == Capability::MultiRole);
+        if !has_roles && info.roles.is_empty() && info.role() == "*" {
+            info.role = Some(namespace.to_owned());
+        }
+    }
+    Cow::Owned(info)
 }
 
 fn permitted(api: &Api, caller: &Caller, spec: FrameworkSpec) -> Result<FrameworkSpec, String> {

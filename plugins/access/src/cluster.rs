@@ -92,14 +92,42 @@ impl ClusterAccess {
     }
 }
 
-/// A token or an assertion may be the password of any user.
+/// A token or an assertion may be the password of any user, or be sent as clients of DC/OS send theirs.
 pub(crate) fn presented(authorization: &str) -> Option<Presented> {
-    let (scheme, value) = authorization.split_once(' ')?;
-    if scheme.eq_ignore_ascii_case("bearer") {
-        return Some(Presented { user: String::new(), secret: value.trim().to_owned() });
+    let alone =
+        |secret: &str| Some(Presented { user: String::new(), secret: secret.trim().to_owned() });
+    let (scheme, value) = authorization.split_once([' ', '='])?;
+    if scheme.eq_ignore_ascii_case("bearer") || scheme.eq_ignore_ascii_case("token") {
+        return alone(value);
     }
     let pair =
         STANDARD.decode(value.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
     let (user, secret) = str::from_utf8(&pair).ok()?.split_once(':')?;
-    Some(Presented { user: user.to_owned(), secret: secret.to_owned() })
+    match user.starts_with(api_token::PREFIX) && secret.is_empty() {
+        // As from the URL `https://TOKEN@HOST`.
+        true => alone(user),
+        false => Some(Presented { user: user.to_owned(), secret: secret.to_owned() }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_found_in_each_form_that_clients_send() {
+        let token = format!("{}abc", api_token::PREFIX);
+        let basic = |pair: String| format!("Basic {}", STANDARD.encode(pair));
+        for header in [
+            format!("Bearer {token}"),
+            format!("token={token}"),
+            format!("Token {token}"),
+            basic(format!("anybody:{token}")),
+            basic(format!(":{token}")),
+            basic(format!("{token}:")),
+        ] {
+            assert_eq!(api_token::in_header(&header).as_ref(), Some(&token), "{header}");
+        }
+        assert_eq!(api_token::in_header(&format!("Digest {token}")), None);
+    }
 }
