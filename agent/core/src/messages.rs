@@ -221,6 +221,12 @@ impl ExecutorSpec {
             needs_preparation: (!is_default && info.command.as_ref().is_some_and(brings_along))
                 || has_volumes(info.container.as_deref())
                 || places::of_executor(info).next().is_some(),
+            is_confined: !is_default
+                && info
+                    .labels
+                    .iter()
+                    .flat_map(|it| &it.labels)
+                    .any(|it| it.key() == meros_proto::labels::CONFINED),
             shutdown_grace: info.shutdown_grace_period.as_ref().map(span),
             encoded,
         })

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use meros_agent_base::sandbox::role::role_of;
+use meros_proto::labels::{CONFINED, CONFINED_NETWORK};
 use meros_proto::networks::{Member, PortMapping};
 use meros_proto::resources::Resources;
 use meros_proto::v1;
@@ -44,8 +45,10 @@ impl Applicant {
         tasks: impl Iterator<Item = v1::TaskInfo>,
     ) -> Option<Arc<Self>> {
         let id = executor.executor_id.as_ref().map_or("", |it| it.value());
-        names_network(executor.container.as_deref())
-            .then(|| Self::new(id, &Vec::from_iter(Vec::from_iter(tasks).iter()), resources))
+        names_network(executor.container.as_deref()).then(|| {
+            let tasks = Vec::from_iter(tasks.chain(marks_of(executor)));
+            Self::new(id, &Vec::from_iter(&tasks), resources)
+        })
     }
 
     fn new(id: &str, tasks: &[&v1::TaskInfo], resources: &Resources) -> Arc<Self> {
@@ -111,6 +114,13 @@ impl Applicant {
             ..self.member.clone()
         }))
     }
+}
+
+/// A confined custom executor has the master's marks itself. It gets no names by its other labels.
+fn marks_of(executor: &v1::ExecutorInfo) -> Option<v1::TaskInfo> {
+    let mut marks = executor.labels.clone().filter(|_| executor.command.is_some())?;
+    marks.labels.retain(|it| [CONFINED, CONFINED_NETWORK].contains(&it.key()));
+    Some(v1::TaskInfo { labels: Some(marks), ..v1::TaskInfo::default() })
 }
 
 fn names_network(container: Option<&v1::ContainerInfo>) -> bool {

@@ -110,6 +110,7 @@ fn status_of(refusal: Refusal) -> StatusCode {
     match refusal {
         Refusal::FrameworkNotFound | Refusal::ExecutorNotFound => StatusCode::BAD_REQUEST,
         Refusal::NotSubscribed | Refusal::NotItself => StatusCode::FORBIDDEN,
+        Refusal::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
     }
 }
 

@@ -71,6 +71,9 @@ impl Router {
             None => {
                 let spec = launch::launch_spec(&self.host, &self.settings, &order);
                 let mut spec = spec.map_err(|error| error.to_string())?;
+                if order.executor.is_confined {
+                    self.settings.limits.admit(&mut spec).map_err(|it| it.to_string())?;
+                }
                 spec.env.extend(token.map(|token| (environment::TOKEN.to_owned(), token)));
                 self.built_in.launch(spec);
             }

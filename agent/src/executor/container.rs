@@ -3,7 +3,7 @@
 use meros_agent_base::host::Host;
 use meros_agent_base::sandbox::volumes::VolumeLink;
 use meros_agent_containers::additions::{AddedFile, Mount};
-use meros_agent_containers::containerizer::lay_out;
+use meros_agent_containers::containerizer::{LaunchSpec, lay_out};
 use meros_agent_containers::names;
 use meros_agent_core::effect::{Launch, LaunchExecutor};
 use meros_plugin_api::container_runtime::{ContainerLaunch, PersistentVolume, VolumeKind};
@@ -26,15 +26,7 @@ pub(crate) fn prepare(
 ) -> Result<ContainerLaunch, String> {
     let mut spec = command::launch_spec(host, settings, launch)?;
     settings.image_volumes.hold(&spec)?;
-    settings.limits.admit(&mut spec).map_err(|it| it.to_string())?;
-    let docker = spec.info.as_mut().and_then(|it| it.docker.as_mut());
-    if let Some((docker, most)) = docker.zip(meros_namespaces::processes_max(&spec.labels)) {
-        // The task's own replaces it, unless that is higher.
-        let is_higher = |it: &v1::Parameter| it.value().parse().is_ok_and(|own: u32| own > most);
-        docker.parameters.retain(|it| it.key() != "pids-limit" || !is_higher(it));
-        let limit = v1::Parameter { key: Some("pids-limit".into()), value: Some(most.to_string()) };
-        docker.parameters.insert(0, limit);
-    }
+    admit(settings, &mut spec)?;
     let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     settings.networks.iter().for_each(|it| it.announce(&spec));
@@ -77,7 +69,10 @@ pub(crate) fn prepare_executor(
     launch: &LaunchExecutor,
     token: Option<String>,
 ) -> Result<ContainerLaunch, String> {
-    let spec = launch::launch_spec(host, settings, launch).map_err(|it| it.to_string())?;
+    let mut spec = launch::launch_spec(host, settings, launch).map_err(|it| it.to_string())?;
+    if launch.executor.is_confined {
+        admit(settings, &mut spec)?;
+    }
     let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     settings.networks.iter().for_each(|it| it.announce(&spec));
@@ -106,6 +101,20 @@ pub(crate) fn prepare_executor(
         is_confined: spec.is_confined,
         image_volumes: spec.image_volumes,
     })
+}
+
+/// Applies the limits of the host and of the container's namespace.
+fn admit(settings: &LaunchSettings, spec: &mut LaunchSpec) -> Result<(), String> {
+    settings.limits.admit(spec).map_err(|it| it.to_string())?;
+    let docker = spec.info.as_mut().and_then(|it| it.docker.as_mut());
+    if let Some((docker, most)) = docker.zip(meros_namespaces::processes_max(&spec.labels)) {
+        // The task's own replaces it, unless that is higher.
+        let is_higher = |it: &v1::Parameter| it.value().parse().is_ok_and(|own: u32| own > most);
+        docker.parameters.retain(|it| it.key() != "pids-limit" || !is_higher(it));
+        let limit = v1::Parameter { key: Some("pids-limit".into()), value: Some(most.to_string()) };
+        docker.parameters.insert(0, limit);
+    }
+    Ok(())
 }
 
 /// Without nftables, an agent on loopback has Docker listen only there for private ports.

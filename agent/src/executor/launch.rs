@@ -74,7 +74,7 @@ pub(crate) fn launch_spec(
     env.extend(environment::of_command(&command));
     let first_task = tasks.first().map(|task| wire::decode(Encoding::Protobuf, &task.encoded));
     let first_task = first_task.transpose()?.unwrap_or_default();
-    let is_confined = meros_namespaces::is_confined(&first_task);
+    let is_confined = meros_namespaces::is_confined(&first_task) || executor.is_confined;
     Ok(LaunchSpec {
         container: container.clone(),
         user: settings.user_of(&command, &framework_info, is_confined),

@@ -73,6 +73,7 @@ pub(super) fn runtime_features(
         (config.networks.cluster_network, meros_namespaces::CLUSTER_NETWORK),
         (config.switch_user || !is_root, meros_namespaces::CONFINES),
         (true, meros_namespaces::CONFINES_FETCHES),
+        (true, meros_namespaces::CONFINES_EXECUTORS),
         (config.containers.userns_remap.is_some() || !is_root, meros_namespaces::MAPS_ROOT),
     ];
     let has = has.into_iter().filter(|(has, _)| *has).map(|(_, name)| name.to_owned());

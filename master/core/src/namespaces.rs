@@ -1,9 +1,10 @@
 //! The namespaces' rules, which hold for every framework: a launch belongs to the namespace of its offers' role.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use meros_namespaces::{Abilities, Limit, Rules};
+use meros_namespaces::{Abilities, CONFINES_EXECUTORS, Limit, Rules, custom_executor};
 use meros_proto::resources::{Name, Resources, Role, Scalar};
 use meros_proto::task_state::holds_resources;
 use meros_proto::v1;
@@ -12,7 +13,7 @@ use meros_proto::wire::{self, Encoding};
 
 use crate::demand::DemandReport;
 use crate::input::Operation;
-use crate::model::{AgentSpec, Task, TaskSpec};
+use crate::model::{AgentSpec, ExecutorSpec, Task, TaskSpec};
 use crate::registry::Quota;
 
 /// The namespaces that were created or changed, and with `None` those that were removed.
@@ -200,7 +201,12 @@ fn admit_task(
     if !rules.confines() {
         return Ok(());
     }
-    let is_docker = task.container.as_ref().is_some_and(|it| it.r#type() == Type::Docker);
+    let custom = custom_executor(&task);
+    if custom.is_some() && !agent.runtimes.iter().any(|it| it == CONFINES_EXECUTORS) {
+        return Err("a custom executor of a namespace needs an agent newer than 0.3.0".to_owned());
+    }
+    let container = custom.map_or(&task.container, |executor| &executor.container);
+    let is_docker = container.as_ref().is_some_and(|it| it.r#type() == Type::Docker);
     if let Some(why) = Abilities::of(&agent.runtimes).refusal(is_docker) {
         return Err(why.to_owned());
     }
@@ -208,6 +214,10 @@ fn admit_task(
         return Err(why);
     }
     rules.confine(&mut task);
+    // Later tasks are compared with the executor as its agent has it.
+    if let Some((marked, parsed)) = custom_executor(&task).zip(spec.executor.as_mut()) {
+        Arc::make_mut(parsed).rest = ExecutorSpec::from_proto(marked)?.rest;
+    }
     spec.raw = Bytes::from(wire::encode(Encoding::Protobuf, &task));
     Ok(())
 }

@@ -8,6 +8,7 @@ use meros_proto::ids::TaskId;
 use meros_proto::time::Now;
 use meros_proto::v1::task_status::Reason;
 
+use super::confined::CALL_BYTES_MAX;
 use super::talk::{Call, FromExecutor, Refusal, Reported, ToExecutor};
 use super::{Executor, ExecutorKey, Kind, Stage};
 use crate::dispatch::{Agent, Out};
@@ -59,6 +60,12 @@ impl Agent {
                 if executor.stream.is_none() && !matches!(call, Call::Subscribe { .. }) =>
             {
                 Err(Refusal::NotSubscribed)
+            }
+            Some(executor)
+                if executor.spec.is_confined
+                    && matches!(call, Call::Message(data) if data.len() > CALL_BYTES_MAX) =>
+            {
+                Err(Refusal::TooLarge)
             }
             Some(_) => Ok(()),
         }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_proto::task_state::is_terminal;
 use meros_proto::time::Now;
+use meros_proto::v1::task_status::Reason;
 
 use super::talk::{Reported, ToExecutor};
-use super::{ExecutorKey, Kind};
+use super::{ExecutorKey, Kind, confined};
 use crate::containers::killed_during_launch;
 use crate::dispatch::{Agent, Out, info};
 use crate::record::Record;
@@ -38,7 +39,7 @@ impl Agent {
                 out,
                 format!("executor {from} repeats itself, or speaks of a task that it hasn't"),
             );
-        } else {
+        } else if let Some(update) = self.permitted(now, from, &key, update, out) {
             let status = self.as_drained(&key, update.status);
             let update = Update { status, ..update };
             match is_terminal(update.status.state) {
@@ -47,6 +48,26 @@ impl Agent {
             }
         }
         self.tell_executor(from, event, out);
+    }
+
+    /// What counts of an update. A confined executor that goes beyond its limits is shut down.
+    fn permitted(
+        &mut self,
+        now: Now,
+        from: &ExecutorKey,
+        key: &TaskKey,
+        update: Update,
+        out: &mut Out,
+    ) -> Option<Update> {
+        if !self.executors.get(from)?.spec.is_confined {
+            return Some(update);
+        }
+        let restricted = confined::restrict(self.tasks.get(key)?, update);
+        if let Err(why) = restricted {
+            info(out, format!("executor {from} {why}"));
+            self.shut_down_executor(now, from, Reason::ContainerLimitation, out);
+        }
+        restricted.ok()
     }
 
     /// The framework has data for an executor. Lost when that doesn't listen.

@@ -26,6 +26,7 @@ mod take;
 
 mod deliver;
 
+mod confined;
 mod connect;
 mod hear;
 

@@ -58,6 +58,8 @@ pub struct ExecutorSpec {
     pub resources: Resources,
     /// Its container has to be prepared before it is started.
     pub needs_preparation: bool,
+    /// It is a custom one, of a namespace without the privilege `host`.
+    pub is_confined: bool,
     /// How long it has to shut down; `None`: the agent's setting.
     pub shutdown_grace: Option<Duration>,
     /// The ExecutorInfo, encoded.

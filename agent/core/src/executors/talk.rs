@@ -67,6 +67,9 @@ pub enum Refusal {
     /// It has the token of another one.
     #[error("The token is of another executor")]
     NotItself,
+    /// It is confined, and has sent too much.
+    #[error("The message of a namespace's executor can have at most 1 MiB")]
+    TooLarge,
 }
 
 /// What an executor hears.

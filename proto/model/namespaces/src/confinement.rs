@@ -12,6 +12,8 @@ use crate::{Limit, Privilege, Rules};
 pub const CONFINES: &str = "confines";
 /// In the same list: it obeys the mark of [`Rules::confine_fetch`].
 pub const CONFINES_FETCHES: &str = "confines-fetches";
+/// In the same list: it obeys [`CONFINED`] among the labels of a custom executor.
+pub const CONFINES_EXECUTORS: &str = "confines-executors";
 /// In the same list: the root of its built-in runtime's containers isn't the host's.
 pub const MAPS_ROOT: &str = "maps-root";
 
@@ -75,6 +77,7 @@ impl Rules {
             labels.labels.retain(|it| it.key() != SERVICE_PORT || is_own(it));
         }
         self.force_pulls(task.container.as_deref_mut());
+        self.confine_custom_executor(task);
     }
 
     /// Does the same to a request to fetch ahead. That has no labels, so the mark is a variable of its command.

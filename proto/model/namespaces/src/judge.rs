@@ -55,7 +55,7 @@ impl Rules {
                 self.judge_container(task, it.container.as_deref(), Place::Group)?;
                 Place::InGroup
             }
-            Some(_) => return self.need(Privilege::Host, "a custom executor"),
+            Some(custom) => return self.judge_custom_executor(task, custom, framework),
         };
         self.judge_container(task, task.container.as_deref(), place)?;
         // Without them, its cgroup would have no limit.

@@ -16,6 +16,7 @@ mod spec;
 mod blobs;
 mod confinement;
 mod container;
+mod executors;
 mod judge;
 mod memory;
 mod names;
@@ -23,9 +24,10 @@ mod networks;
 mod options;
 
 pub use confinement::{
-    Abilities, CONFINES, CONFINES_FETCHES, MAPS_ROOT, is_confined, is_host_local,
-    lower_processes_max, may_be_confined, of_confined_fetch, processes_max,
+    Abilities, CONFINES, CONFINES_EXECUTORS, CONFINES_FETCHES, MAPS_ROOT, is_confined,
+    is_host_local, lower_processes_max, may_be_confined, of_confined_fetch, processes_max,
 };
+pub use executors::custom_executor;
 pub use judge::{Rules, Violation};
 pub use memory::{Burst, memory_victims};
 pub use names::{exact_name, framework_name, of_name};

@@ -95,7 +95,7 @@ macro_rules! named {
 named! {
     /// An exception from the restrictions.
     Privilege {
-        /// All others, and tasks without an image, privileged containers and custom executors. It amounts to root on
+        /// All others, and tasks and executors without an image, and privileged containers. It amounts to root on
         /// every agent.
         Host = "host",
         /// Paths of the host, and volumes that Docker keeps by name.

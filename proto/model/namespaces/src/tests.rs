@@ -59,6 +59,11 @@ fn each_way_to_the_host_needs_its_privilege() {
         task["executor"] = json!({"type": "DEFAULT", "container": container});
         task
     };
+    let custom = |patch: Value| {
+        let own = task(&patch);
+        let executor = json!({"command": own.command, "container": own.container, "labels": own.labels, "resources": own.resources});
+        json!({"container": null, "executor": executor})
+    };
     let mut unpacked = volume(json!({"host_path": "conf"}));
     merge(&mut unpacked, &uri("https://example.com/a.tar"));
     for (patch, needed) in [
@@ -73,6 +78,19 @@ fn each_way_to_the_host_needs_its_privilege() {
         (json!({"container": {"type": "MESOS"}}), "host"),
         (json!({"executor": {"type": "CUSTOM"}}), "host"),
         (json!({"executor": {}}), "host"),
+        (custom(json!({})), ""),
+        (custom(json!({"container": {"type": "MESOS"}})), "host"),
+        (custom(json!({"resources": [scalar("cpus", 1.0)]})), "host"),
+        (
+            custom(
+                json!({"container": {"docker": {"port_mappings": [{"host_port": 1, "container_port": 1}]}}}),
+            ),
+            "host",
+        ),
+        (custom(json!({"labels": labels("MEROS_CONTAINER_USERNS", "host")})), "host"),
+        (custom(uri("/etc/hostname")), "host"),
+        (custom(option("net", "host")), "host-network"),
+        (custom(volume(json!({"host_path": "/"}))), "host-paths"),
         (json!({"resources": [scalar("cpus", 1.0)]}), "host"),
         (json!({"container": {"docker": {"privileged": true}}}), "host"),
         (option("privileged", "1"), "host"),
