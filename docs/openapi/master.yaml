@@ -1147,6 +1147,16 @@ components:
         framework_id: {type: string}
         name: {type: string}
         offers: {type: integer}
+        silent: {type: boolean, description: It has stopped answering offers. Between its brief offers its roles are DISCONNECTED}
+        holders:
+          type: array
+          description: Up to five other frameworks that have kept an offer for over a second
+          items:
+            type: object
+            properties:
+              name: {type: [string, "null"], description: Null if the caller may not view it}
+              offers: {type: integer}
+              waited_secs: {type: number}
         roles:
           type: array
           items:

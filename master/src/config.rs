@@ -101,6 +101,8 @@ pub struct Config {
     pub registry_max_agent_count: u32,
     /// Offers are rescinded after this time.
     pub offer_timeout: Option<Duration>,
+    /// A framework that answers none of its offers for this time loses them.
+    pub silence_timeout: Option<Duration>,
     /// An offer must contain at least one of these sets.
     pub min_allocatable: Vec<Quantities>,
     /// Whether agents with GPUs are offered only to frameworks with the capability GPU_RESOURCES.
@@ -238,6 +240,7 @@ impl TryFrom<Flags> for Config {
             registry_max_agent_age: flags.registry_max_agent_age,
             registry_max_agent_count: flags.registry_max_agent_count,
             offer_timeout: flags.offer_timeout,
+            silence_timeout: flags.silence_timeout.filter(|it| !it.is_zero()),
             min_allocatable: quantities(&flags.min_allocatable_resources)?,
             filter_gpu_resources: flags.filter_gpu_resources,
             whitelist: flags.whitelist.clone().filter(|path| path.as_os_str() != "*"),
@@ -292,6 +295,7 @@ fn texts(flags: &Flags) -> BTreeMap<String, String> {
         ("registry_max_agent_age", Some(secs(flags.registry_max_agent_age))),
         ("registry_max_agent_count", Some(flags.registry_max_agent_count.to_string())),
         ("offer_timeout", flags.offer_timeout.map(secs)),
+        ("silence_timeout", flags.silence_timeout.map(secs)),
         ("min_allocatable_resources", Some(flags.min_allocatable_resources.clone())),
         ("whitelist", flags.whitelist.as_ref().map(|path| path.display().to_string())),
         (

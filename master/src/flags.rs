@@ -212,6 +212,11 @@ pub struct Flags {
     #[arg(long, env = "MEROS_OFFER_TIMEOUT", value_name = "TIME", value_parser = duration)]
     pub offer_timeout: Option<Duration>,
 
+    /// Time after which a framework that answers none of its offers loses them, and then gets only brief ones until
+    /// it answers. `meros init` and `meros dev` set 10secs; 0secs turns it off.
+    #[arg(long, env = "MEROS_SILENCE_TIMEOUT", value_name = "TIME", value_parser = duration)]
+    pub silence_timeout: Option<Duration>,
+
     /// Minimum resources of an offer: at least one of these sets, such as `cpus:0.01|mem:32`.
     #[arg(
         long,
@@ -350,6 +355,7 @@ impl Default for Flags {
             registry_max_agent_age: Duration::from_hours(14 * 24),
             registry_max_agent_count: 102_400,
             offer_timeout: None,
+            silence_timeout: None,
             min_allocatable_resources: "cpus:0.01|mem:32".to_owned(),
             whitelist: None,
             fair_sharing_excluded_resource_names: Vec::new(),

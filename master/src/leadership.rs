@@ -294,6 +294,7 @@ fn core_config(id: MasterId, registry_version: u32, config: &Config) -> CoreConf
         recovery_timeout: config.allocator_recovery_timeout,
         allocation_interval: config.allocation_interval,
         offer_timeout: config.offer_timeout,
+        silence_timeout: config.silence_timeout,
         domain: config.domain.as_ref().and_then(FaultDomain::from_proto),
         require_agent_domain: config.require_agent_domain,
         min_allocatable: config.min_allocatable.clone(),

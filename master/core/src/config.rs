@@ -29,6 +29,8 @@ pub struct Config {
     pub release_held_max: Duration,
     /// Offers older than this are rescinded; `None`: never.
     pub offer_timeout: Option<Duration>,
+    /// A framework that answers none of its offers for this time loses them; `None`: never.
+    pub silence_timeout: Option<Duration>,
     /// An offer must contain one of these sets: `cpus:0.01|mem:32`.
     pub min_allocatable: Vec<Quantities>,
     /// Resources that don't count for fair shares: none.
@@ -90,6 +92,7 @@ impl Config {
             release_quiet: Duration::from_millis(5),
             release_held_max: Duration::from_millis(20),
             offer_timeout: None,
+            silence_timeout: None,
             min_allocatable: vec![only(Name::Cpus, 10), only(Name::Mem, 32_000)],
             fair_sharing_excluded: Vec::new(),
             role_sorter: Sorter::Drf,

@@ -62,7 +62,7 @@ pub use demand::{
     Demand, DemandExplanation, DemandReport, DemandState, HoldExplanation, HoldReason, Preemption,
     PreemptionOutcome, Shape, UnmetDemand,
 };
-pub use explain::Explanation;
+pub use explain::{Explanation, OfferHolder};
 pub use extension::{EvictionAnswer, ExtensionCall, FetchRequest};
 pub use input::{
     AgentOrder, AgentRegister, Call, ExecutorReport, Filters, FrameworkReport, Input, LinkRef,
@@ -191,6 +191,7 @@ impl Master {
         match timer {
             Timer::Heartbeat(framework) => self.heartbeat(now, framework, out),
             Timer::Failover(framework) => self.failover_timed_out(now, framework, out),
+            Timer::Silence(framework) => self.check_silence(now, framework, out),
             Timer::Ping(agent) => self.ping(now, agent, out),
             Timer::Reconnect(agent) => self.lose_uncheckpointed_tasks(now, agent, out),
             Timer::InverseOffer(agent, framework) => {

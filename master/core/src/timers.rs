@@ -13,6 +13,8 @@ pub(crate) enum Timer {
     Heartbeat(FrameworkIx),
     /// The failover timeout of a disconnected framework.
     Failover(FrameworkIx),
+    /// A connected framework has to have answered its offers, or its pause ends.
+    Silence(FrameworkIx),
     /// The next ping of an agent, which also detects missed ones.
     Ping(AgentIx),
     /// The time that a disconnected agent has to reconnect before tasks without checkpointing are

@@ -59,6 +59,7 @@ fn render(why: &Explanation, only: Option<&str>) -> offers::Explanation {
         framework_id: why.framework.as_str().to_owned(),
         name: why.name.to_string(),
         offers: why.offers,
+        silent: why.is_silent,
         roles: roles.map(|role| render_role(role, why.at)).collect(),
         ..Default::default()
     }
@@ -154,6 +155,8 @@ mod tests {
             framework: FrameworkId::parse("f").expect("a valid id"),
             name: "test".into(),
             offers: 1,
+            is_silent: false,
+            holders: Vec::new(),
             demands: Vec::new(),
             holds: Vec::new(),
             preemptions: Vec::new(),

@@ -14,13 +14,14 @@ use meros_proto::ids::{FrameworkId, TaskId};
 
 use crate::api::{Api, teardown};
 
-/// Those frameworks of the preemptions that the caller may view.
+/// Those frameworks of the preemptions and offers that the caller may view.
 pub(super) async fn visible_frameworks(
     api: &Arc<Api>,
     caller: &Caller,
     why: &Explanation,
 ) -> BTreeSet<FrameworkId> {
     let named = why.preemptions.iter().flat_map(|it| [&it.framework, &it.victim_framework]);
+    let named = named.chain(why.holders.iter().map(|holder| &holder.framework));
     let mut visible = BTreeSet::from([why.framework.clone()]);
     for other in BTreeSet::from_iter(named.filter(|id| **id != why.framework)) {
         if matches!(teardown::may(api, caller, other, Action::ViewFramework).await, Ok(true)) {
@@ -40,6 +41,11 @@ pub(super) fn add(
     let demands = why.demands.iter();
     let demands = demands.filter(|it| role.is_none_or(|role| it.demand.role.as_str() == role));
     shown.demands = demands.map(demand).collect();
+    shown.holders = Vec::from_iter(why.holders.iter().map(|holder| offers::Holder {
+        name: visible.contains(&holder.framework).then(|| holder.name.to_string()),
+        offers: holder.offers,
+        waited_secs: holder.waited.as_secs_f64(),
+    }));
     shown.holds = why.holds.iter().map(hold).collect();
     shown.preemptions = why.preemptions.iter().map(|it| preemption(it, visible)).collect();
 }

@@ -9,10 +9,21 @@ pub struct Explanation {
     pub framework_id: String,
     pub name: String,
     pub offers: usize,
+    pub silent: bool,
+    pub holders: Vec<Holder>,
     pub roles: Vec<Role>,
     pub demands: Vec<Demand>,
     pub holds: Vec<Hold>,
     pub preemptions: Vec<Preemption>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Holder {
+    pub name: Option<String>,
+    pub offers: usize,
+    pub waited_secs: f64,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

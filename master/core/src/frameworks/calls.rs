@@ -73,6 +73,13 @@ impl Master {
 
     fn execute_call(&mut self, now: Now, index: FrameworkIx, call: Call, out: &mut Out) {
         use SchedulerCall as Kind;
+        if let Kind::Accept { .. }
+        | Kind::Decline { .. }
+        | Kind::Revive { .. }
+        | Kind::Suppress { .. } = call.call
+        {
+            self.note_answer(now, index);
+        }
         match call.call {
             Kind::Accept { offers, operations, filters } => {
                 self.accept(now, index, &offers, operations, filters, out);

@@ -56,6 +56,7 @@ impl Master {
             end_stream(stream, error.to_owned(), out);
         }
         self.timers.cancel(Timer::Heartbeat(index));
+        self.timers.cancel(Timer::Silence(index));
         self.agent_feed.unsubscribe(index);
         self.discard_offers_to(now, index);
         self.forget_demand(now, index);

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use meros_proto::ids::{ExecutorId, FrameworkId, StreamId, TaskId};
 use meros_proto::resources::Resources;
 use meros_proto::subscription::Attempt;
-use meros_proto::time::{Now, Timestamp};
+use meros_proto::time::{Mono, Now, Timestamp};
 
 use crate::allocator::{AllocatorInput, FrameworkOptions};
 use crate::arena::{AgentIx, Arena, FrameworkIx};
 use crate::executors::LiveExecutor;
 use crate::input::StreamRef;
 use crate::model::{FrameworkSpec, Task};
+use crate::offers::Attention;
 use crate::output::{Effect, SchedulerEvent};
 use crate::shared_map::SharedMap;
 use crate::snapshot::FrameworkView;
@@ -45,6 +46,7 @@ pub(crate) struct Framework {
     /// Completed tasks, oldest first. Shared with snapshots.
     pub(crate) completed: Arc<VecDeque<Arc<Task>>>,
     pub(crate) offers: BTreeSet<u64>,
+    pub(crate) attention: Attention,
     /// Scalars only: see [`summable`].
     pub(crate) used: Resources,
     /// Scalars only.
@@ -98,6 +100,7 @@ impl Framework {
             unreachable_order: VecDeque::new(),
             completed: Arc::default(),
             offers: BTreeSet::new(),
+            attention: Attention::Answering(Mono::default()),
             used: Resources::new(),
             offered: Resources::new(),
             tasks_on: BTreeMap::new(),

@@ -209,6 +209,7 @@ impl Master {
         self.open_extension(index, out);
         out.effect(Effect::Event { stream, event: SchedulerEvent::Heartbeat });
         self.allocator.handle(now, AllocatorInput::FrameworkActivated { framework: index });
+        self.note_answer(now, index);
         self.queue_inverse_offers_to(index);
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct LiveOffer {
     pub(crate) offer: Arc<Offer>,
     pub(crate) framework: FrameworkIx,
     pub(crate) agent: AgentIx,
-    made: Mono,
+    pub(crate) made: Mono,
 }
 
 /// All outstanding offers by number, which is also the order in which they were made.
@@ -97,6 +97,7 @@ impl Master {
         }
         for (framework, offers) in events {
             self.counters.offers_made += offers.len() as u64;
+            self.await_answer(framework);
             if let Some(framework) = self.frameworks.all.get(framework) {
                 framework.send(SchedulerEvent::Offers(offers), out);
             }

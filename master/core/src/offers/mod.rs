@@ -2,6 +2,8 @@
 
 mod accept;
 mod live;
+mod silence;
 
 pub(crate) use accept::OperationContext;
 pub(crate) use live::Offers;
+pub(crate) use silence::Attention;

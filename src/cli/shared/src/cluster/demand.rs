@@ -7,6 +7,7 @@ use meros_api::offers::{Explanation, Hold, Preemption};
 use crate::client::api::Api;
 use crate::output::numbers::elapsed;
 use crate::output::table::Table;
+use crate::output::terminal::escape;
 
 /// All are empty with masters of earlier releases.
 #[derive(Default)]
@@ -44,11 +45,32 @@ impl Demands {
                 it.message
             )
         });
-        demands.chain(holds.take(10)).chain(preemptions).collect()
+        let waits = self.0.demands.iter().any(|it| is_own(&it.id));
+        demands
+            .chain(self.holders().filter(|_| waits))
+            .chain(holds.take(10))
+            .chain(preemptions)
+            .collect()
+    }
+
+    fn holders(&self) -> impl Iterator<Item = String> {
+        self.0.holders.iter().map(|holder| {
+            let name = holder
+                .name
+                .as_ref()
+                .map_or("another framework".to_owned(), |name| format!("the framework {name}"));
+            let offers = if holder.offers == 1 {
+                "an offer".to_owned()
+            } else {
+                format!("{} offers", holder.offers)
+            };
+            format!("{name} has left {offers} unanswered for up to {}", span(holder.waited_secs))
+        })
     }
 
     /// Prints a table for each kind of which there are any.
     pub fn print(&self) {
+        self.holders().for_each(|sentence| outln!("\n{}", escape(&sentence)));
         let demands = self.0.demands.iter().map(|it| {
             let (count, priority) = (it.count.to_string(), it.priority.to_string());
             let waited = span(it.waited_secs);

@@ -29,7 +29,12 @@ pub(crate) async fn run(name: &str, only: Option<&str>, listing: &Listing) -> Re
     }
 
     outln!("{} has {} offers to answer", escape(&explanation.name), explanation.offers);
-    for role in &explanation.roles {
+    if explanation.silent {
+        outln!(
+            "it has stopped answering offers, so it gets only brief ones until it answers or revives"
+        );
+    }
+    for role in explanation.roles.iter().filter(|_| !explanation.silent) {
         outln!("\n{}", escape(&headline(role)));
         if role.wants == "SUPPRESSED" {
             continue;
