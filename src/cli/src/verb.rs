@@ -18,7 +18,7 @@ use meros_cli_tasks::{container, cp, exec, job, logs, port_forward, priorities, 
 use crate::commands::join_token;
 use crate::commands::{
     agent, apply, compose, debug, deploy, events, export, frameworks, host, maintenance, masters,
-    plugin, roles, status, upgrade, version, weights, why,
+    plugin, proxy, roles, status, upgrade, version, weights, why,
 };
 use crate::grammar::namespace::{FOR_WORKLOADS, is_taken_by};
 
@@ -158,6 +158,12 @@ Examples:
     Cp(cp::Flags),
     /// Forward local ports to a task's ports
     PortForward(port_forward::Flags),
+    /// Let programs for Mesos, Marathon, Chronos and Metronome use a secure cluster, through local ports
+    #[command(after_long_help = "\
+Examples:
+  meros proxy
+  meros proxy -- python3 framework.py 127.0.0.1:5050")]
+    Proxy(proxy::Flags),
     /// Show how much CPU and memory tasks use
     Top(top::Flags),
     /// Print what happens to tasks, agents, frameworks, deployments and runs
@@ -253,6 +259,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Exec(flags) => exec::run(flags).await,
         Verb::Cp(flags) => cp::run(flags).await,
         Verb::PortForward(flags) => port_forward::run(flags).await,
+        Verb::Proxy(flags) => Box::pin(proxy::run(flags)).await,
         Verb::Top(flags) => top::run(flags).await,
         Verb::Events(flags) => events::run(flags).await,
         Verb::Debug(order) => debug::run(order).await,

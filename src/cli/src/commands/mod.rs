@@ -14,6 +14,7 @@ pub mod join_token;
 pub(crate) mod maintenance;
 pub(crate) mod masters;
 pub(crate) mod plugin;
+pub(crate) mod proxy;
 pub(crate) mod roles;
 pub(crate) mod status;
 mod theft;

@@ -62,6 +62,12 @@ pub struct AgentAddress {
     pub via: Option<String>,
 }
 
+/// An answer that is passed on as it is.
+pub enum Relayed {
+    Success(Streaming),
+    Other(Response),
+}
+
 #[derive(Debug, Clone, Copy)]
 enum Role {
     Master,
@@ -356,6 +362,27 @@ impl Api {
         let authorization = self.authorization().await;
         let headers = &self::headers(headers, authorization.as_deref());
         self.open(&Request { method, path, headers, body: body.into() }).await
+    }
+
+    /// Sends another program's request with this command's credential. Fails only if there is no answer.
+    pub async fn relay(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<Relayed, Failure> {
+        let authorization = self.authorization().await;
+        let headers = &self::headers(headers, authorization.as_deref());
+        match self.servers.send(&Request { method, path, headers, body }).await {
+            Ok(answer) => Ok(Relayed::Success(answer)),
+            Err(SendError::Refused(answer)) => Ok(Relayed::Other(*answer)),
+            Err(
+                SendError::Unreachable(error)
+                | SendError::Silent(error)
+                | SendError::LeaderUnreachable(error),
+            ) => Err(self.unreachable(error)),
+        }
     }
 
     async fn open(&self, request: &Request<'_>) -> Result<Streaming, Failure> {
