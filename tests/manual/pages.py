@@ -48,6 +48,7 @@ def run(file: Path, user: str, work: Path) -> bool:
         "LANG": "C.UTF-8",
         "BINARIES": str(Path(os.environ["MEROS"]).resolve().parent),
         "MEROS_DOCKER_REGISTRY": str(work / "registry"),
+        "MEROS_TEST_OLD_CLIENTS": os.environ.get("MEROS_TEST_OLD_CLIENTS", ""),
         "MANUAL_DRAFT": os.environ.get("MANUAL_DRAFT", ""),
     }
     namespaces = ["unshare", "--net", "--uts", "--pid", "--mount-proc", "--fork", "--kill-child"]
