@@ -211,6 +211,29 @@ async fn an_imported_group_starts_in_order_and_its_export_changes_nothing() {
     new.stop().await;
 }
 
+/// The file has the fields that Marathon 1.4 and 1.11 write, by their source, with the role that DC/OS gives it.
+#[tokio::test]
+async fn what_a_real_marathon_answers_is_imported() {
+    let dev = Dev::start(&["--agents", "1", "--mesos-role", "services"]).await;
+    let saved = dev.home.write("groups.json", include_str!("marathon_groups.json"));
+    let ran =
+        dev.verb(&["marathon", "import", "--from", &saved, "--suspended", "--skip-refused"]).await;
+    check(&ran, 0, &["instead of slave_public"]);
+    // Only these must run on agents that are reserved for the old role.
+    let refused = ran.stdout.lines().filter(|it| it.contains(" refused "));
+    assert_eq!(
+        Vec::from_iter(refused.filter_map(|it| it.split(' ').next())),
+        ["/v1-4/public", "/v1-11/public"]
+    );
+    let app = async |id: &str| dev.marathon.get(&format!("/v2/apps/{id}")).await["app"].take();
+    assert_eq!(app("v1-4/fetching").await["fetch"][0]["uri"], "http://example.com/a.tgz");
+    assert_eq!(app("v1-4/bridged").await["container"]["portMappings"][1]["servicePort"], 10_002);
+    assert_eq!(app("v1-11/resident").await["role"], "services");
+    assert_eq!(app("team/enforced").await["role"], "team");
+    assert_eq!(dev.marathon.get("/v2/pods/v1-11/pod").await["scaling"]["instances"], 0);
+    dev.stop().await;
+}
+
 #[tokio::test]
 async fn a_pod_that_any_release_has_stored_is_found_with_its_volumes() {
     let releases: Vec<_> = Samples::of_all_releases()

@@ -90,6 +90,7 @@ pub(crate) async fn run(flags: Import) -> Result<(), Failure> {
             }
             _ => {}
         }
+        item.drop_default_role();
         if existing.contains(&(item.kind, item.id.clone())) {
             item.result = "exists";
         } else if let Some(reason) = refusal(&target, item).await? {
@@ -178,6 +179,20 @@ async fn import(target: &Api, items: &mut [Item]) -> Result<(), Failure> {
 }
 
 impl Item {
+    /// Marathon allows two roles: the top-level group's, and its own `--mesos_role`, which this one may not have.
+    fn drop_default_role(&mut self) {
+        let group = self.id.split('/').nth(1).filter(|_| self.id.matches('/').count() > 1);
+        if let Some(fields) = self.body.as_object_mut()
+            && let Some(role) =
+                fields.get("role").and_then(Value::as_str).filter(|it| Some(*it) != group)
+        {
+            if role != "*" {
+                self.reason = format!("gets this Marathon's role instead of {role}");
+            }
+            fields.remove("role");
+        }
+    }
+
     fn path(&self) -> String {
         path_in(&format!("{}s", self.kind), &self.id)
     }
