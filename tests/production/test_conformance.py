@@ -1,0 +1,36 @@
+"""The scheduler API's rules and client libraries of tests/conformance, through `meros proxy` on a cluster made by `meros init`."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from pathlib import Path
+
+from cluster import MEROS, ROOT, SETUP, long_test
+from test_hosts import WithDatabase
+from test_setup import meros
+
+CONFORMANCE = ROOT / "tests/conformance"
+PYTHON = f"{os.environ['MEROS_TEST_OLD_CLIENTS']} -B"
+NODE = f"env NODE_PATH={os.environ.get('MEROS_TEST_NODE_PATH')} node"
+EXECUTOR = shlex.quote(f"{PYTHON} {CONFORMANCE}/pymesos/executor.py")
+
+
+@long_test
+class Conformance(WithDatabase):
+    def run_client(self, line):
+        control = f"SUPERVISOR=$(cat /run/{SETUP}.pid) CLUSTER_CONTROL={CONFORMANCE}/control-init"
+        meros(self.one, f"proxy -- sh -c {shlex.quote(f'{control} MASTER=$MESOS_MASTER timeout 600 {line} >&2')}")
+
+    def test_client_libraries_outlast_crashes_of_master_and_agent(self):
+        with self.logs_on_failure():
+            self.init(self.one)
+            self.run_client(f"{PYTHON} {CONFORMANCE}/pymesos/restarts.py {EXECUTOR}")
+            self.run_client(f"{PYTHON} {CONFORMANCE}/avmesos/framework.py")
+            self.run_client(f"{NODE} {CONFORMANCE}/mesos-framework/framework.js {EXECUTOR}")
+
+    def test_the_rules_of_the_scheduler_api_hold(self):
+        programs = [it for it in Path(MEROS).parent.glob("deps/conformance-*") if not it.suffix]
+        with self.logs_on_failure():
+            self.init(self.one)
+            self.run_client(f"{max(programs, key=lambda it: it.stat().st_mtime)} --test-threads 1")
