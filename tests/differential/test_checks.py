@@ -97,7 +97,7 @@ class BothRuntimes(unittest.TestCase):
         cluster = self.cluster
         agents = {it["id"]: it["attributes"]["runtime"] for it in cluster.call("GET", "/slaves", port=5050)["slaves"]}
         # Instances would be spread over both.
-        app = cluster.deploy("volume", None, self.plain, ["volume=/anonymous"], instances=2)
+        app = cluster.deploy("docker-only", None, self.plain, ["runtime=runc"], instances=2)
         nowhere = cluster.deploy("typo", None, self.plain, ["hostnme=a"])
         until("both instances", lambda: cluster.task(app) and cluster.app(app)["tasksRunning"] == 2)
         self.assertEqual({agents[task["slaveId"]] for task in cluster.app(app)["tasks"]}, {"docker"})
