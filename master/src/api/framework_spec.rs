@@ -2,8 +2,6 @@
 //!
 //! Compiles the patterns of offer constraints here, outside the core's thread.
 
-use std::borrow::Cow;
-
 use meros_access::{Subject, not_authorized};
 use meros_master_core::{FrameworkSpec, Refusal};
 use meros_objects::{Grant, Policy};
@@ -48,18 +46,19 @@ pub(crate) fn updated(
     let invalid = |why| Refusal::Invalid(format!("'UpdateFramework' call is not valid: {why}"));
     let spec = FrameworkSpec::from_proto(&fitted(api, caller, info), &call.suppressed_roles)
         .map_err(invalid)?;
-    let principal = spec.principal.clone().or_else(|| caller.principal.clone());
-    permitted(api, caller, FrameworkSpec { principal, ..spec })
+    permitted(api, caller, spec)
         .map_err(Refusal::Forbidden)?
         .constrained(call.offer_constraints.as_ref(), api.pattern_limits)
         .map_err(invalid)
 }
 
 /// Fits a framework to the caller's token. Old programs have no option for their principal, and often none for a role.
-fn fitted<'a>(api: &Api, caller: &Caller, info: &'a FrameworkInfo) -> Cow<'a, FrameworkInfo> {
-    let Some(subject) = Subject::of(caller) else { return Cow::Borrowed(info) };
+fn fitted(api: &Api, caller: &Caller, info: &FrameworkInfo) -> FrameworkInfo {
     let mut info = info.clone();
-    info.principal = info.principal.and(caller.principal.clone());
+    // Agents keep this message, and a new leader learns from them whose the framework is.
+    info.principal = info.principal.or(caller.principal.clone());
+    let Some(subject) = Subject::of(caller) else { return info };
+    info.principal.clone_from(&caller.principal);
     let grants = subject.grants.iter().filter_map(|it| Grant::parse(it).ok());
     let mut own = grants.filter(|it| matches!(it.policy, Policy::Framework | Policy::Admin));
     if let Some(namespace) =
@@ -72,7 +71,7 @@ fn fitted<'a>(api: &Api, caller: &Caller, info: &'a FrameworkInfo) -> Cow<'a, Fr
             info.role = Some(namespace.to_owned());
         }
     }
-    Cow::Owned(info)
+    info
 }
 
 fn permitted(api: &Api, caller: &Caller, spec: FrameworkSpec) -> Result<FrameworkSpec, String> {
