@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_access::api_token::{self, ApiTokens};
-use meros_access::{Refusal, Subject};
+use meros_access::{Refusal, Subject, TaskToken};
+use meros_master_secrets::TaskTokens;
 use meros_master_term::objects::Objects;
+use meros_objects::kinds::identity::TaskIdentity;
 use meros_objects::kinds::identity_provider::IdentityProvider;
 use meros_objects::kinds::token::Token;
 use meros_objects::kinds::user_group::UserGroup;
-use meros_objects::{Event, Key, Object, Spec};
+use meros_objects::{Event, Key, Object, Spec, Table};
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
 use meros_runtime::revocation;
@@ -31,6 +33,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct TokenCheck {
     objects: Objects,
+    of_tasks: Arc<TaskTokens>,
     confirmed: watch::Sender<Option<Lease>>,
     wanted: Notify,
 }
@@ -44,8 +47,9 @@ struct Lease {
 }
 
 impl TokenCheck {
-    pub(crate) fn new(objects: Objects) -> Arc<Self> {
-        Arc::new(Self { objects, confirmed: watch::Sender::new(None), wanted: Notify::new() })
+    pub(crate) fn new(objects: Objects, of_tasks: Arc<TaskTokens>) -> Arc<Self> {
+        let confirmed = watch::Sender::new(None);
+        Arc::new(Self { objects, of_tasks, confirmed, wanted: Notify::new() })
     }
 
     /// Before a request is authenticated: waits for a renewal if its token is unknown here, because another
@@ -55,8 +59,11 @@ impl TokenCheck {
     /// There was none in time.
     pub(crate) async fn prepare(&self, authorization: &str) -> Result<(), Refusal> {
         let Some(token) = api_token::in_header(authorization) else { return Ok(()) };
-        if self.has_lease() && self.objects.read(|it| api_token::find(&it.table, &token).is_some())
-        {
+        let is_known = |table: &Table| match TaskToken::parse(&token) {
+            Some(claims) => table.get(&claims.identity_key()).is_some(),
+            None => api_token::find(table, &token).is_some(),
+        };
+        if self.has_lease() && self.objects.read(|it| is_known(&it.table)) {
             return Ok(());
         }
         self.confirm().await
@@ -81,7 +88,7 @@ impl TokenCheck {
                 self.end_requests().await;
             }
         };
-        tokio::join!(self.renew(), watching);
+        tokio::join!(self.renew(), watching, self.of_tasks.interrupt_requests());
     }
 
     /// `None`: there is no lease.
@@ -133,6 +140,7 @@ impl TokenCheck {
             valid.expire(now);
             if std::mem::replace(&mut had_lease, lease_left.is_some()) && lease_left.is_none() {
                 revocation::interrupt(any_of(valid.hashes(|_| true)));
+                revocation::interrupt(|header| TaskToken::is_in_header(header, |_| true));
             }
             // The wall clock may be set meanwhile.
             let expiry = valid.next_expiry(now).map_or(Duration::MAX, |it| it.min(LEASE));
@@ -157,6 +165,9 @@ impl ApiTokens for TokenCheck {
     fn holder(&self, token: &str) -> Result<Subject, Refusal> {
         if !self.has_lease() {
             return Err(Refusal::CutOff);
+        }
+        if let Some(claims) = TaskToken::parse(token) {
+            return self.of_tasks.holder(token, claims);
         }
         let now = Clock::start().now().wall;
         self.objects.read(|it| api_token::holder(&it.table, token, now))
@@ -188,6 +199,11 @@ impl Valid {
         if key.kind == UserGroup::KIND.name || key.kind == IdentityProvider::KIND.name {
             // Requests have the grants that they began with.
             revocation::interrupt(any_of(self.hashes(|sources| sources.contains(key))));
+        } else if key.kind == TaskIdentity::KIND.name {
+            let key = key.clone();
+            revocation::interrupt(move |header| {
+                TaskToken::is_in_header(header, |it| it.identity_key() == key)
+            });
         } else if let Some(token) = object {
             self.put(token);
         } else if let Some((hash, _)) = self.tokens.remove(key) {

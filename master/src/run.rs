@@ -239,7 +239,7 @@ async fn run_role(
     });
     let secrets = secrets.map_err(RunError::SecretKeys)?;
     let following = futures_util::future::join(following, Arc::clone(&secrets).run());
-    let tokens = TokenCheck::new(objects.clone());
+    let tokens = TokenCheck::new(objects.clone(), Arc::clone(&secrets.task_tokens));
     let checking = config.guard.is_cluster().then(|| {
         futures_util::future::join(Arc::clone(&tokens).run(), sso::remove_ended(objects.clone()))
     });

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use http::StatusCode;
+use http::header::AUTHORIZATION;
 use http::header::{HeaderValue, LOCATION};
-use meros_access::{Guard, Subject, not_authorized};
+use meros_access::{Guard, Subject, TaskToken, not_authorized};
 use meros_master_term::identity::Identity;
 use meros_master_term::jsonp::json;
 use meros_master_term::log::raft::LeaderAddress;
@@ -82,9 +83,11 @@ impl Standby {
     fn forwards(&self, request: &Request) -> bool {
         match Route::of(&request.path) {
             Some(Route::Redirect) => false,
-            // The cluster's own frameworks reach all masters, and must not depend on a standby.
+            // The cluster's own frameworks and its tasks reach all masters, and must not depend on a standby.
             Some(Route::Scheduler) => {
+                let header = request.headers.get(AUTHORIZATION).and_then(|it| it.to_str().ok());
                 Subject::of(&request.caller).is_some_and(|it| !it.holds(Policy::SystemFramework))
+                    && !header.is_some_and(|it| TaskToken::is_in_header(it, |_| true))
             }
             _ if self.guard.is_cluster() => true,
             // A browser is redirected, so that all its pages have one origin.

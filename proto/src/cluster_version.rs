@@ -40,6 +40,8 @@ pub enum Gate {
     Alerts,
     /// The masters store images and projects' files.
     Blobs,
+    /// Tasks get tokens of identities.
+    Identities,
 }
 
 /// Something was asked for that has to wait until the upgrade is finalized.
@@ -89,6 +91,7 @@ impl Gate {
         Self::StolenAuthority,
         Self::Alerts,
         Self::Blobs,
+        Self::Identities,
     ];
 
     /// The first version that allows it.
@@ -111,6 +114,7 @@ impl Gate {
             Self::StolenAuthority => "way to shut out a stolen server",
             Self::Alerts => "alerts",
             Self::Blobs => "registry of its own",
+            Self::Identities => "identities for tasks",
         }
     }
 }

@@ -34,6 +34,8 @@ macro_rules! labels {
 labels! {
     /// Of a task: the name of its priority class.
     PRIORITY_CLASS = "MEROS_PRIORITY_CLASS", [App, Job];
+    /// Of a task, or of its default executor: the identity of its namespace whose token it gets.
+    TASK_IDENTITY = "MEROS_TASK_IDENTITY", [App, Job];
     /// Of a task: the time between the order to kill it and its signal.
     KILL_DELAY = "MEROS_KILL_DELAY", [App, Job];
     /// Of a task: how long that time may become while gateways have open requests for it.

@@ -54,6 +54,7 @@ pub use operation_uuid::operation_uuid;
 pub mod placeholders;
 pub mod resources;
 pub mod root_options;
+pub mod task_context;
 pub mod task_state;
 
 pub mod caller;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meros_objects::Key;
 use meros_proto::v1;
 use meros_proto::v1::container_info::{MesosInfo, Type};
-use meros_secrets::{FileOptions, Reference};
+use meros_secrets::{FileOptions, Reference, file_volume, secret_of};
 use serde::{Deserialize, Serialize};
 
 /// The most variables, files and credentials that one definition takes from secrets and configs.
@@ -88,11 +88,7 @@ impl Secret {
             Some(it) => Reference { version: pinned.or(it.version), ..it }.to_string(),
             None => self.source.clone(),
         };
-        v1::Secret {
-            r#type: Some(v1::secret::Type::Reference.into()),
-            reference: Some(v1::secret::Reference { name: Some(name), key: self.key.clone() }),
-            value: None,
-        }
+        secret_of(name, self.key.clone())
     }
 }
 
@@ -133,7 +129,7 @@ pub fn check_secrets(secrets: &[Secret], has_image: bool) -> Result<(), String> 
 /// Adds references to a task. They take the place of plain variables of the same name.
 pub(crate) fn add(task: &mut v1::TaskInfo, secrets: &[Secret], versions: &SecretVersions) {
     for it in secrets {
-        let secret = Some(it.to_proto(versions));
+        let secret = it.to_proto(versions);
         if let Some(name) = &it.env {
             let command = task.command.get_or_insert_default();
             let variables = &mut command.environment.get_or_insert_default().variables;
@@ -142,26 +138,16 @@ pub(crate) fn add(task: &mut v1::TaskInfo, secrets: &[Secret], versions: &Secret
                 name: Some(name.clone()),
                 r#type: Some(v1::environment::variable::Type::Secret.into()),
                 value: None,
-                secret,
+                secret: Some(secret),
             });
             continue;
         }
         let plain = || v1::ContainerInfo { r#type: Some(Type::Mesos.into()), ..Default::default() };
         let container = task.container.get_or_insert_with(|| Box::new(plain()));
         match &it.file {
-            Some(path) => container.volumes.push(file(path, secret)),
-            None => add_credentials(container, secret),
+            Some(path) => container.volumes.push(file_volume(path, secret)),
+            None => add_credentials(container, Some(secret)),
         }
-    }
-}
-
-fn file(path: &str, secret: Option<v1::Secret>) -> v1::Volume {
-    let r#type = Some(v1::volume::source::Type::Secret.into());
-    v1::Volume {
-        container_path: Some(path.to_owned()),
-        mode: Some(v1::volume::Mode::Ro.into()),
-        source: Some(v1::volume::Source { r#type, secret, ..Default::default() }),
-        ..Default::default()
     }
 }
 

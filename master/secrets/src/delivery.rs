@@ -96,6 +96,12 @@ impl Link {
     async fn deliver(&self, request: &SecretRequest) -> Result<(), String> {
         let (secrets, id, field) = (&*self.grants.secrets, request.id, request.key.as_deref());
         let (reference, grant) = self.admit(request).await?;
+        if reference.store == Store::Identity {
+            let next = secrets.next_context(&reference.path, grant, request.after.as_deref());
+            let (value, version) = next.await?;
+            self.send(SecretAnswer { id, value, version, error: None }).await;
+            return Ok(());
+        }
         let Some(key) = Key::of_reference(&reference, grant.namespace) else {
             let value = secrets.look_up(&reference, field, grant).await?;
             self.send(SecretAnswer { id, value, ..SecretAnswer::default() }).await;

@@ -22,6 +22,7 @@ use super::changes::Changes;
 use super::grants::Grants;
 use super::keys::{self, Keys};
 use super::peers::Peers;
+use super::task_tokens::TaskTokens;
 use super::usage::{FindUser, Usage};
 
 /// So many lookups of built-in resolvers run at once.
@@ -45,6 +46,7 @@ pub struct Parts {
 
 pub struct Secrets {
     pub objects: Objects,
+    pub task_tokens: Arc<TaskTokens>,
     pub(super) rows: ReservedRows,
     pub(super) keys: Keys,
     pub(super) peers: Peers,
@@ -61,6 +63,7 @@ impl Secrets {
     pub fn open(parts: Parts) -> io::Result<Arc<Self>> {
         let has_peers = parts.registry.membership().borrow().votes.len() > 1;
         Ok(Arc::new(Self {
+            task_tokens: Arc::new(TaskTokens::new(parts.objects.clone(), parts.identities.clone())),
             objects: parts.objects,
             rows: parts.rows,
             keys: Keys::open(parts.keys_file, has_peers)?,

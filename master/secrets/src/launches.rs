@@ -12,16 +12,17 @@ use meros_objects::Key;
 use meros_objects::kinds::secret::Version;
 use meros_plugin_api::secret_resolver::SecretResolver;
 use meros_proto::ids::AgentId;
+use meros_proto::labels::TASK_IDENTITY;
 use meros_proto::phrase::MISSING_SECRET;
 use meros_proto::resources::Role;
 use meros_proto::v1;
-use meros_runtime::clock::Clock;
 use meros_runtime::sync::lock;
 use meros_secrets::places::{self, Found, Place};
-use meros_secrets::{FileOptions, GRANT_SEPARATOR, Reference, Store, split_grant};
+use meros_secrets::{FileOptions, GRANT_SEPARATOR, Reference, Store, identity, split_grant};
 
 use super::Secrets;
 use super::grants::{Grant, Subject};
+use super::task_tokens::seconds_now;
 
 /// The most secrets of a task with its executor.
 const SECRETS_MAX: usize = 256;
@@ -31,10 +32,20 @@ const KEY_BYTES_MAX: usize = 256;
 /// Why tasks are refused, by their ids.
 pub(crate) type Refusals = HashMap<String, String>;
 
+/// A task of an ACCEPT that needs a grant.
+struct Launch<'a> {
+    task: &'a v1::TaskInfo,
+    /// Its own, or that of its group.
+    executor: Option<&'a v1::ExecutorInfo>,
+    found: Vec<Found<'a>>,
+    /// Whether its references to volumes are valid.
+    volumes: Result<(), String>,
+}
+
 impl Secrets {
-    /// Doesn't wait unless a task has a reference.
+    /// Doesn't wait unless a task has a reference or an identity.
     pub async fn check_launches(&self, accept: &v1::scheduler::call::Accept) -> Refusals {
-        let (mut tasks, mut has_volumes) = (Vec::new(), false);
+        let (mut tasks, mut has_volumes, mut has_identities) = (Vec::new(), false, false);
         for operation in &accept.operations {
             let single = operation.launch.iter().flat_map(|it| &it.task_infos);
             let group = operation.launch_group.as_ref();
@@ -43,18 +54,23 @@ impl Secrets {
                 let executor = group.and_then(|it| it.executor.as_ref());
                 let mut found = places::of_task(task);
                 found.extend(executor.into_iter().flat_map(places::of_executor));
-                let infos = task.container.iter().chain(
-                    executor.or(task.executor.as_deref()).into_iter().flat_map(|it| &it.container),
-                );
+                let executor = executor.or(task.executor.as_deref());
+                let of_executor = executor.into_iter().flat_map(|it| &it.container);
+                let infos = task.container.iter().chain(of_executor);
                 let volumes =
                     infos.flat_map(|it| &it.volumes).filter_map(meros_volumes::Reference::of);
                 let volumes = Vec::from_iter(volumes.map(|it| it.map(drop)));
                 has_volumes |= !volumes.is_empty();
-                let is_plain = found.is_empty() && volumes.is_empty();
-                tasks.extend((!is_plain).then(|| (task, found, Result::from_iter(volumes))));
+                let has_identity = identity::named_by(task, executor).is_some();
+                has_identities |= has_identity;
+                if has_identity || !found.is_empty() || !volumes.is_empty() {
+                    let volumes = Result::from_iter(volumes);
+                    tasks.push(Launch { task, executor, found, volumes });
+                }
             }
         }
-        let has_references = tasks.iter().flat_map(|it| &it.1).any(|it| it.1.reference.is_some());
+        let mut found = tasks.iter().flat_map(|it| &it.found);
+        let has_references = has_identities || found.any(|it| it.1.reference.is_some());
         let prepared = match (has_references, has_volumes) {
             (true, _) => {
                 self.prepare_grants().await.map_err(|it| format!("Cannot look up secrets: {it}"))
@@ -64,14 +80,11 @@ impl Secrets {
             }
             _ => Ok(()),
         };
-        let refusal =
-            |(task, found, volumes): (&v1::TaskInfo, Vec<Found<'_>>, Result<(), String>)| {
-                let why = volumes
-                    .and(prepared.clone())
-                    .and_then(|()| self.check_task(task, &found))
-                    .err()?;
-                Some((task.task_id.as_ref()?.value().to_owned(), why))
-            };
+        let refusal = |launch: Launch<'_>| {
+            let checked = launch.volumes.clone().and(prepared.clone());
+            let why = checked.and_then(|()| self.check_task(&launch)).err()?;
+            Some((launch.task.task_id.as_ref()?.value().to_owned(), why))
+        };
         tasks.into_iter().filter_map(refusal).collect()
     }
 
@@ -92,7 +105,8 @@ impl Secrets {
         Ok(())
     }
 
-    fn check_task(&self, task: &v1::TaskInfo, found: &[Found<'_>]) -> Result<(), String> {
+    fn check_task(&self, launch: &Launch<'_>) -> Result<(), String> {
+        let Launch { task, executor, found, .. } = launch;
         if found.len() > SECRETS_MAX {
             return Err(format!("A task can have at most {SECRETS_MAX} secrets"));
         }
@@ -100,6 +114,7 @@ impl Secrets {
         let role =
             task.resources.iter().find_map(|it| it.allocation_info.as_ref()?.role.as_deref());
         let namespace = role.map(|role| self.namespace_of(role));
+        self.check_identity(task, *executor, namespace.as_deref())?;
         for (place, secret) in found {
             let Some(name) = secret.reference.as_ref().map(|it| it.name()) else { continue };
             let reference: Reference = name.parse()?;
@@ -115,6 +130,9 @@ impl Secrets {
                 self.check_protection()?;
             }
             match (&reference.store, &namespace) {
+                (Store::Identity, _) => {
+                    return Err(format!("a task names an identity with the label {TASK_IDENTITY}"));
+                }
                 (Store::External(scheme), _) => drop(self.resolver(scheme)?),
                 (_, Some(namespace)) => drop(self.version_of(&reference, namespace)?),
                 (_, None) => {}
@@ -206,6 +224,7 @@ impl LinkGrants {
 
     /// Appends a grant to each reference of a task that was launched in `role`.
     pub fn add(&self, task: &mut v1::TaskInfo, role: &Role) {
+        identity::add_file(task);
         for (_, secret) in places::mutable::of_task(task) {
             self.append(secret, role);
         }
@@ -237,6 +256,7 @@ impl LinkGrants {
         let reference: Reference = written.name().parse().ok()?;
         let scope = match reference.store {
             Store::External(_) => minutes_now().to_string(),
+            Store::Identity => self.secrets.scope_of_identity(&namespace, &reference.path),
             _ => {
                 self.secrets.version_of(&reference, &namespace).map(|it| it.id).unwrap_or_default()
             }
@@ -249,5 +269,5 @@ impl LinkGrants {
 
 /// Since 1970.
 pub(super) fn minutes_now() -> u64 {
-    Clock::start().now().wall.as_nanos() / 60_000_000_000
+    seconds_now() / 60
 }

@@ -16,6 +16,9 @@
 //! it believes grants and not those reports. The version makes a value immutable, so an agent asks once for many
 //! tasks.
 //!
+//! A task with one of the [`identities`] gets its context in the same way, as a file that is replaced in place. That
+//! has one of the [`task_tokens`].
+//!
 //! Use is looked up when a secret is removed, in a snapshot of the leader's tasks and in frameworks' claims.
 //! Launches keep no index.
 //!
@@ -32,9 +35,11 @@ mod credentials;
 mod delivery;
 mod grants;
 mod handle;
+mod identities;
 mod keys;
 mod launches;
 mod peers;
+mod task_tokens;
 mod upkeep;
 mod usage;
 mod volumes;
@@ -45,4 +50,5 @@ pub use handle::{Parts, Secrets};
 pub use keys::are_keys_intact;
 pub use launches::{LinkGrants, refuse, remove_grants};
 pub use peers::PeerService;
+pub use task_tokens::TaskTokens;
 pub use usage::FindUser;

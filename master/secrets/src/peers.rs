@@ -42,6 +42,19 @@ impl Peers {
         self.identities.borrow().is_some()
     }
 
+    /// The certificates with which clients recognize the masters, in PEM.
+    pub(super) fn authority(&self) -> Option<String> {
+        self.identities.borrow().as_ref().map(|it| it.authority().to_pem())
+    }
+
+    /// The URLs of all masters, separated by commas. This one is the first.
+    pub(super) fn urls(&self) -> String {
+        let mut addresses = self.registry.membership().borrow().addresses.clone();
+        addresses.retain(|it| *it != self.own_address);
+        addresses.insert(0, self.own_address.clone());
+        Vec::from_iter(addresses.iter().map(|it| format!("https://{it}"))).join(",")
+    }
+
     pub(super) fn other_leader(&self) -> Option<String> {
         followed(&self.registry.status().borrow()).map(str::to_owned)
     }

@@ -7,6 +7,7 @@ mod backup;
 mod certificate;
 mod cluster_version;
 mod domain;
+mod identity;
 mod identity_provider;
 mod image;
 mod keyring;
@@ -131,6 +132,7 @@ pub(crate) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(acme::Accounts(Arc::clone(secrets))),
         Box::new(acme::Certificates),
         Box::new(token::Tokens),
+        Box::new(identity::Identities),
         Box::new(user_group::UserGroups),
         Box::new(identity_provider::IdentityProviders(Arc::clone(secrets))),
         Box::new(keyring::Keyrings(Arc::clone(secrets))),

@@ -28,6 +28,7 @@ mod random;
 mod refusal;
 mod rights;
 mod subject;
+mod task_token;
 mod tokens;
 
 pub use acls::{AclError, Acls};
@@ -40,7 +41,8 @@ pub use firewall::disabled_endpoints;
 pub use flags::{Access, GuardFlags};
 pub use guard::{Guard, GuardError};
 pub use random::random;
-pub use refusal::Refusal;
+pub use refusal::{Refusal, WRONG_CREDENTIALS};
 pub use rights::{RIGHTS, not_authorized, right};
 pub use subject::Subject;
+pub use task_token::TaskToken;
 pub use tokens::Tokens;

@@ -5,6 +5,7 @@
 
 use meros_objects::kinds::alert_receiver::Receiver;
 use meros_objects::kinds::domain::Domain;
+use meros_objects::kinds::identity::TaskIdentity;
 use meros_objects::kinds::namespace::{Namespace, of_name, of_principal, of_role};
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::route::Route;
@@ -107,6 +108,7 @@ fn class_of(action: Action, object: Object<'_>) -> Class {
                 _ if kind == Token::KIND.name => Class::Administer,
                 // A receiver learns of tokens too, and outlasts the rights of its author.
                 _ if kind == Receiver::KIND.name => Class::Administer,
+                (false, _) if kind == TaskIdentity::KIND.name => Class::Administer,
                 // Frameworks keep what their definitions use.
                 (false, Some(_)) if kind == "secret-claim" => Class::Schedule,
                 (false, Some(_)) if kind == Route::KIND.name => Class::Expose,
@@ -214,6 +216,8 @@ mod tests {
             (Action::TeardownFramework, marathon, "------"),
             (Action::UpdateQuota, Object::Role("shop"), "------"),
             (Action::ViewObject, stored("token", Some("shop"), "ci"), "---x--"),
+            (Action::ViewObject, stored("identity", Some("shop"), "ci"), "xxxxxx"),
+            (Action::UpdateObject, stored("identity", Some("shop"), "ci"), "---x--"),
             (Action::ViewObject, stored("alert-receiver", Some("shop"), "a"), "---x--"),
             (Action::UpdateObject, stored("alert-receiver", Some("shop"), "a"), "---x--"),
             (Action::ViewObject, stored("cluster-alert-receiver", None, "shop"), "------"),

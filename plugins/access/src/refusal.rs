@@ -5,7 +5,7 @@ use meros_proto::error_code::ErrorCode;
 
 use crate::failures;
 
-pub(crate) const WRONG_CREDENTIALS: &str = "Missing or wrong credentials";
+pub const WRONG_CREDENTIALS: &str = "Missing or wrong credentials";
 pub(crate) const CLOCKS_DIFFER: &str = "The assertion has expired, or the hosts' clocks differ";
 
 /// Why a request has no caller.
@@ -26,7 +26,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    pub(crate) fn unauthenticated(reason: &'static str) -> Self {
+    pub fn unauthenticated(reason: &'static str) -> Self {
         Self::Unauthenticated { challenge: r#"Basic realm="meros""#.to_owned(), reason }
     }
 

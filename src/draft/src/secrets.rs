@@ -189,7 +189,7 @@ fn full_path(draft: &Draft, store: &Store, path: &str) -> String {
     match store {
         _ if path.starts_with('/') || !draft.has_image() => path.to_owned(),
         Store::Config => format!("/{path}"),
-        Store::Secret | Store::External(_) => format!("{FOLDER}{path}"),
+        Store::Secret | Store::Identity | Store::External(_) => format!("{FOLDER}{path}"),
     }
 }
 

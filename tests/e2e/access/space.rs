@@ -157,6 +157,7 @@ async fn a_full_namespace_takes_nothing_from_another_and_can_recover() {
     let kinds = [
         ("tokens", token.clone()),
         ("secret-claims", json!({"holder": "me", "references": ["other"]})),
+        ("identities", json!({"policies": ["viewer"]})),
         ("networks", json!({})),
         ("network-rules", json!({"from": {"networks": ["a"]}, "to": {"networks": ["b"]}})),
         ("secrets", json!({"text": "a"})),

@@ -10,6 +10,7 @@ use meros_agent_containers::additions::SecretId;
 use meros_proto::link::{SecretAnswer, SecretRequest};
 use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
+use meros_secrets::identity;
 use tokio::sync::{OnceCell, Semaphore, oneshot};
 
 use crate::link::{LinkHandle, Order};
@@ -99,6 +100,14 @@ impl SecretClient {
         answer
             .error
             .map_or_else(|| Ok((Bytes::copy_from_slice(&answer.value), answer.version)), Err)
+    }
+
+    /// Tells the leader that the task with this identity has ended. If that gets lost, its token expires.
+    pub(super) fn report_end(&self, (reference, key): SecretId) {
+        let mut requests = lock(&self.requests);
+        requests.last_id += 1;
+        let (id, after) = (requests.last_id, Some(identity::ENDED.to_owned()));
+        self.link.order(Order::Secret(SecretRequest { id, reference, key, after }));
     }
 
     fn cell(&self, id: &SecretId) -> Arc<OnceCell<Bytes>> {

@@ -11,6 +11,7 @@ use meros_agent_containers::additions::{SecretId, Text};
 use meros_images::owner;
 use meros_proto::ids::ContainerId;
 use meros_runtime::private;
+use meros_secrets::{Reference, Store, split_grant};
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,13 @@ pub(super) struct Followed {
     pub(super) file: PathBuf,
     /// 0: none.
     pub(super) signal: i32,
+}
+
+impl Followed {
+    /// Whether it has the token of an identity.
+    pub(super) fn is_identity(&self) -> bool {
+        split_grant(&self.secret.0).0.parse().is_ok_and(|it: Reference| it.store == Store::Identity)
+    }
 }
 
 /// Whose a file is.

@@ -37,7 +37,7 @@ impl Follower {
             match self.take_next(&followed, &mut known).await {
                 Ok(is_changed) => {
                     has_failed = false;
-                    if is_changed {
+                    if is_changed && !followed.is_identity() {
                         self.signal(&container, followed.signal);
                         info!(%container, secret, "replaced a file in place");
                     }

@@ -40,7 +40,13 @@ pub(crate) struct Secrets {
     follower: Follower,
     /// `--userns-remap`.
     id_offset: Option<u32>,
-    following: Mutex<HashMap<ContainerId, Vec<AbortOnDropHandle<()>>>>,
+    following: Mutex<HashMap<ContainerId, Vec<Following>>>,
+}
+
+/// A file that is being kept current.
+struct Following {
+    file: Followed,
+    _task: AbortOnDropHandle<()>,
 }
 
 struct Value {
@@ -154,13 +160,10 @@ impl Secrets {
     ) {
         additions.values = state.values;
         let mut versions = versions.into_iter();
-        let follow = |followed| {
-            let following = self.follower.clone().follow(
-                container.clone(),
-                followed,
-                versions.next().flatten(),
-            );
-            AbortOnDropHandle::new(spawn(following))
+        let follow = |file: Followed| {
+            let (follower, known) = (self.follower.clone(), versions.next().flatten());
+            let task = spawn(follower.follow(container.clone(), file.clone(), known));
+            Following { file, _task: AbortOnDropHandle::new(task) }
         };
         let tasks = Vec::from_iter(state.followed.into_iter().map(follow));
         if !tasks.is_empty() {
@@ -206,7 +209,10 @@ impl Hook for Secrets {
     }
 
     fn release<'a>(&'a self, container: &'a ContainerId) -> BoxFuture<'a, io::Result<()>> {
-        lock(&self.following).remove(container);
+        let following = lock(&self.following).remove(container).unwrap_or_default();
+        for file in following.into_iter().map(|it| it.file).filter(Followed::is_identity) {
+            self.follower.client.report_end(file.secret);
+        }
         Box::pin(std::future::ready(self.folder.remove(container)))
     }
 

@@ -17,12 +17,13 @@ use super::live;
 /// A kind's name, the title of its table, and the path of its page.
 pub(super) type Listed = (&'static str, &'static str, &'static str);
 
-pub(super) const LISTED: [Listed; 6] = [
+pub(super) const LISTED: [Listed; 7] = [
     ("namespace", "Namespaces", "/ui/namespaces"),
     ("secret", "Secrets", "/ui/secrets"),
     ("config", "Configs", "/ui/secrets"),
     ("volume", "Volumes", "/ui/volumes"),
     ("token", "Tokens", "/ui/tokens"),
+    ("identity", "Identities", "/ui/tokens"),
     ("user-group", "Groups", "/ui/tokens"),
 ];
 

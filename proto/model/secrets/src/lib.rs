@@ -4,9 +4,12 @@
 //! crate knows no values and no store.
 
 pub mod fetches;
+pub mod identity;
+mod messages;
 pub mod places;
 mod reference;
 
+pub use messages::{file_volume, secret_of};
 pub use reference::{FileOptions, GRANT_SEPARATOR, Reference, Store, split_grant};
 
 /// The largest value.

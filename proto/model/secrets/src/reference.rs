@@ -32,6 +32,8 @@ pub enum Store {
     Secret,
     /// Among their configs.
     Config,
+    /// The masters make it: the context of a task with the identity of this name.
+    Identity,
     /// With the resolver of this scheme.
     External(String),
 }
@@ -50,12 +52,12 @@ pub struct FileOptions {
 }
 
 impl Store {
-    /// The kind of its objects, unless it is external.
+    /// The kind of its objects, if they have versions.
     pub fn kind(&self) -> Option<&'static str> {
         match self {
             Self::Secret => Some("secret"),
             Self::Config => Some("config"),
-            Self::External(_) => None,
+            Self::Identity | Self::External(_) => None,
         }
     }
 }
@@ -77,6 +79,7 @@ impl Reference {
             None => (Store::Secret, text),
             Some(("secret", rest)) => (Store::Secret, rest),
             Some(("config", rest)) => (Store::Config, rest),
+            Some(("task-identity", rest)) => (Store::Identity, rest),
             Some((scheme, rest)) if is_scheme(scheme) => (Store::External(scheme.to_owned()), rest),
             Some(_) => return Err("before ':' belongs secret, config or vault".to_owned()),
         };
@@ -91,7 +94,7 @@ impl Reference {
             it.parse().ok().filter(|it| *it > 0).ok_or("after '@' belongs a version, such as 3")
         });
         let (version, file) = (version.transpose()?, FileOptions::read(options)?);
-        if file.signal.is_some() && (version.is_some() || store.kind().is_none()) {
+        if file.signal.is_some() && (version.is_some() || matches!(store, Store::External(_))) {
             return Err(
                 "'signal' needs a secret or config of the masters, without a version".to_owned()
             );
@@ -115,6 +118,7 @@ impl fmt::Display for Reference {
         match &self.store {
             Store::Secret => {}
             Store::Config => f.write_str("config:")?,
+            Store::Identity => f.write_str("task-identity:")?,
             Store::External(scheme) => write!(f, "{scheme}:")?,
         }
         f.write_str(&self.path)?;

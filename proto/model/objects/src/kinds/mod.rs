@@ -11,6 +11,7 @@ pub mod certificate;
 pub mod cluster_version;
 pub mod domain;
 pub mod host_policy;
+pub mod identity;
 pub mod identity_provider;
 pub mod image;
 pub mod keyring;
@@ -47,6 +48,7 @@ pub const ALL: &[Kind] = &[
     cluster_version::VersionOfCluster::KIND,
     domain::Domain::KIND,
     host_policy::HostPolicy::KIND,
+    identity::TaskIdentity::KIND,
     identity_provider::IdentityProvider::KIND,
     image::BuildPolicy::KIND,
     image::Image::KIND,

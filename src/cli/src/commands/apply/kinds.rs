@@ -10,6 +10,7 @@ use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::certificate::Certificate;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::host_policy::HostPolicy;
+use meros_objects::kinds::identity::TaskIdentity;
 use meros_objects::kinds::identity_provider::IdentityProvider;
 use meros_objects::kinds::image::{BuildPolicy, Image};
 use meros_objects::kinds::namespace::Namespace;
@@ -27,7 +28,7 @@ use meros_proto::spelling::suggestion;
 use serde_json::{Value, json};
 
 /// Each comes after those that it refers to.
-pub(crate) const IN_ORDER: [Kind; 22] = [
+pub(crate) const IN_ORDER: [Kind; 23] = [
     Namespace::KIND,
     NetworkPool::KIND,
     HostPolicy::KIND,
@@ -35,6 +36,7 @@ pub(crate) const IN_ORDER: [Kind; 22] = [
     BuildPolicy::KIND,
     IdentityProvider::KIND,
     UserGroup::KIND,
+    TaskIdentity::KIND,
     Domain::KIND,
     AcmeAccount::KIND,
     Secret::KIND,

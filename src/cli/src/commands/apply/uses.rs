@@ -46,7 +46,7 @@ impl Use {
         match reference.store {
             Store::Secret => Some(Self::Secret(name)),
             Store::Config => Some(Self::Config(name)),
-            Store::External(_) => None,
+            Store::Identity | Store::External(_) => None,
         }
     }
 }
