@@ -747,6 +747,121 @@ paths:
       responses:
         '200': {description: The volume, content: {application/json: {schema: {$ref: '#/components/schemas/Object'}}}}
         default: {$ref: '#/components/responses/Error'}
+  /store/get:
+    post:
+      operationId: getRow
+      summary: One row of a framework's store, or none
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                store: {type: string, description: '`NAMESPACE.NAME` for a member'}
+                key: {type: string}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/StoreRows'}}}}
+        default: {$ref: '#/components/responses/Error'}
+  /store/list:
+    post:
+      operationId: listRows
+      summary: Rows in the order of their keys, page by page
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                store: {type: string, description: '`NAMESPACE.NAME` for a member'}
+                prefix: {type: string}
+                after: {type: string, description: The last key of the page before}
+                revision: {type: integer, description: That of the first page}
+                limit: {type: integer}
+      responses:
+        '200': {description: OK, content: {application/json: {schema: {$ref: '#/components/schemas/StoreRows'}}}}
+        '410': {description: 'The revision is out of reach: list again'}
+        default: {$ref: '#/components/responses/Error'}
+  /store/watch:
+    post:
+      operationId: watchRows
+      summary: A line of JSON for each later transaction
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                store: {type: string, description: '`NAMESPACE.NAME` for a member'}
+                prefix: {type: string}
+                revision: {type: integer}
+      responses:
+        '200': {description: OK, content: {application/x-ndjson: {schema: {$ref: '#/components/schemas/StoreRows'}}}}
+        '410': {description: 'The revision is out of reach: list again'}
+        default: {$ref: '#/components/responses/Error'}
+  /store/commit:
+    post:
+      operationId: commitRows
+      summary: Change all rows or none
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                store: {type: string, description: '`NAMESPACE.NAME` for a member'}
+                id: {type: string, description: A UUID. A repeated request with it has one effect}
+                lease: {type: integer, description: It applies only while this lease lasts}
+                new_lease_ms: {type: integer, description: It begins a lease. Its revision is the id of that}
+                changes:
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      key: {type: string}
+                      version: {type: integer, description: 'What the row must have. 0: it must not exist'}
+                      put: {type: string, description: The value in base64}
+                      leased: {type: boolean, description: The row goes with the lease}
+                      delete: {type: boolean}
+      responses:
+        '200': {description: It is durable, content: {application/json: {schema: {type: object, properties: {revision: {type: integer}}}}}}
+        '409':
+          description: The first row that wasn't as expected
+          content: {application/json: {schema: {type: object, properties: {key: {type: string}, version: {type: integer}}}}}
+        '412': {description: The lease has ended}
+        '507': {description: A limit is reached}
+        default: {$ref: '#/components/responses/Error'}
+  /store/keep-alive:
+    post:
+      operationId: keepLeaseAlive
+      summary: Give a lease its full length again
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                store: {type: string, description: '`NAMESPACE.NAME` for a member'}
+                lease: {type: integer}
+      responses:
+        '204': {description: Done}
+        '412': {description: The lease has ended}
+        default: {$ref: '#/components/responses/Error'}
+  /store/end-lease:
+    post:
+      operationId: endLease
+      summary: End a lease, and delete its rows
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                store: {type: string, description: '`NAMESPACE.NAME` for a member'}
+                lease: {type: integer}
+      responses:
+        '204': {description: Done}
+        '412': {description: The lease has ended}
+        default: {$ref: '#/components/responses/Error'}
   /priority-classes:
     get:
       operationId: listPriorityClasses
@@ -1028,6 +1143,20 @@ components:
       description: The request was refused or failed
       content: {text/plain: {}}
   schemas:
+    StoreRows:
+      type: object
+      properties:
+        rows:
+          type: array
+          items:
+            type: object
+            properties:
+              key: {type: string}
+              value: {type: [string, 'null'], description: In base64. Null in a watch if the row is gone}
+              version: {type: integer}
+              lease: {type: integer}
+        revision: {type: integer}
+        more: {type: boolean}
     Snapshot: {type: object, properties: {id: {type: string}, time: {type: string}, volume: {type: string}, bytes: {type: [integer, 'null']}, note: {type: [string, 'null']}}}
     Party: {type: object, required: [address], properties: {address: {type: string}, task: {type: string}, app: {type: string}, networks: {type: array, items: {type: string}}}}
     SavedSnapshots:

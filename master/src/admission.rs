@@ -162,7 +162,7 @@ impl Admission {
             _ if path == meros_proto::succession::PATH && request.method() == Method::GET => {
                 return None;
             }
-            Some(Route::Scheduler) => Realm::MasterScheduler,
+            Some(Route::Scheduler | Route::Store) => Realm::MasterScheduler,
             Some(
                 Route::Operator
                 | Route::MaintenanceSchedule
@@ -185,7 +185,8 @@ fn may_change<T>(request: &Request<T>) -> bool {
         None if blob_access(request).is_some_and(|it| it.is_transfer) => false,
         // Anybody may send these. They count once their answer names a user.
         _ if sso::Route::of(request).is_some() => false,
-        Some(Route::Scheduler | Route::Health | Route::Version | Route::Redirect) => false,
+        Some(Route::Scheduler | Route::Store) => false,
+        Some(Route::Health | Route::Version | Route::Redirect) => false,
         // Each keystroke of a session in a container is such a request.
         None if canonical(request.uri().path()).starts_with("/agent/") && is_input(request) => {
             false

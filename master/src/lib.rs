@@ -25,6 +25,7 @@ mod paths;
 mod server;
 mod sso;
 mod standby;
+mod store_routes;
 mod succession;
 
 mod agents;

@@ -35,6 +35,7 @@ meros_runtime::routes! {
         Slaves = "/slaves",
         State = "/state",
         StateSummary = "/state-summary",
+        Store = "/store",
         SystemStats = "/system/stats",
         Tasks = "/tasks",
         Teardown = "/teardown",

@@ -290,7 +290,7 @@ async fn run_role(
     let (security, accepted) =
         security.with_supplied(config.supplied_certificate.clone()).with_framed();
     let revocations = Revocations(node.read_state(Registry::revoked).map_err(RunError::Failed)?);
-    let state = store::service(store.clone(), guard.clone(), secrets.objects().clone());
+    let state = store::StoreService::new(store.clone(), guard.clone(), secrets.objects().clone());
     let (endpoints, hub) = Hub::new();
     let table = services::service(endpoints.clone(), guard.clone(), identities.clone());
     let relay = services::follow_leader(endpoints.clone(), node.status(), identities.clone());
@@ -335,14 +335,23 @@ async fn run_role(
     let grpc = Routes::new(masters)
         .add_service(enrolments)
         .add_service(SecretPeersServer::new(PeerService(Arc::clone(&role.lasting.secrets))))
-        .add_service(state)
+        .add_service(Arc::clone(&state).into_server())
         .add_service(table)
         .prepare();
     let blobs = Arc::clone(&role.lasting.blobs).filter();
     let serving = crate::server::serve(
         listener,
         current_handlers,
-        SharedHandlers { admission, sign_on, revocations, grpc, objects, blobs, plugins: health },
+        SharedHandlers {
+            admission,
+            sign_on,
+            revocations,
+            grpc,
+            objects,
+            blobs,
+            store: crate::store_routes::filter(state),
+            plugins: health,
+        },
         role.node.clone(),
         BrowserPolicy::new(bound.address.ip(), &role.config.hostname),
         security,

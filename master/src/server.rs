@@ -71,6 +71,7 @@ pub(crate) struct SharedHandlers {
     pub(crate) grpc: Routes,
     pub(crate) objects: BoxedFilter<(Response,)>,
     pub(crate) blobs: BoxedFilter<(Response,)>,
+    pub(crate) store: BoxedFilter<(Response,)>,
     pub(crate) plugins: BoxedFilter<(Response,)>,
 }
 
@@ -99,7 +100,10 @@ pub(crate) async fn serve(
         apply_revocations(&always.revocations, &mut request);
         let (mut handlers, always) = (handlers.clone(), always.clone());
         let has_certificates = identities.borrow().is_some();
-        let is_framework = is_subscribe(&request) || request.uri().path().starts_with(STATE_STORE);
+        let path = request.uri().path();
+        let is_framework = is_subscribe(&request)
+            || path.starts_with(STATE_STORE)
+            || path.starts_with(Route::Store.path());
         // Only a cluster with certificates can have several masters.
         let masters =
             (is_framework && has_certificates).then(|| membership.borrow().addresses.join(","));
@@ -132,6 +136,7 @@ pub(crate) async fn serve(
                         path if path.starts_with(object_routes::PREFIX) => always.objects,
                         _ if blob_access(&request).is_some() => always.blobs,
                         path if path == Route::Plugins.path() => always.plugins,
+                        path if Route::of(path) == Some(Route::Store) => always.store,
                         _ => handlers.borrow().http.clone(),
                     };
                     let http = warp::service(http);

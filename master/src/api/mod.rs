@@ -8,6 +8,7 @@ mod routes;
 
 mod call_limits;
 pub(crate) mod calls;
+mod extension_json;
 mod framework_spec;
 mod scheduler;
 mod scheduler_batches;

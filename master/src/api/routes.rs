@@ -92,8 +92,8 @@ async fn answer_other(
         Route::Reserve | Route::Unreserve | Route::CreateVolumes | Route::DestroyVolumes => {
             resource_operations::answer(&api, route, request).await
         }
-        // Both were answered before, except for aliases of the latter.
-        Route::Scheduler | Route::Plugins => not_found(route.path()),
+        // These were answered before, except for aliases of the last.
+        Route::Scheduler | Route::Store | Route::Plugins => not_found(route.path()),
 
         // The rest is only read. Views filter their objects by permission.
         _ if !is_read(&request.method) => return Err(Rejection::method("GET", &request.method)),

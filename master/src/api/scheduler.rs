@@ -27,7 +27,7 @@ use meros_services::readiness::{self, Report};
 use warp::reply::{Reply, Response};
 
 use crate::api::calls::{self, CheckedCall};
-use crate::api::{Api, framework_spec, scheduler_batches, scheduler_stream};
+use crate::api::{Api, extension_json, framework_spec, scheduler_batches, scheduler_stream};
 
 /// Identifies the event stream that a call belongs to.
 pub(super) const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
@@ -79,6 +79,10 @@ async fn receive(
         return Err(Rejection::method("POST", &request.method));
     }
     let encoding = encoding(&request.headers)?;
+    if request.path.ends_with(extension_json::PATH_END) {
+        let body = request.take_body_up_to(meros_proto::extension::CALL_BYTES_MAX).await?;
+        return check(api, request, Encoding::Protobuf, &extension_json::request_of(&body)?).await;
+    }
     let body = request.take_body().await?;
     check(api, request, encoding, &body).await
 }
@@ -241,6 +245,8 @@ fn open_stream(
         open,
         encoding,
     );
+    let wants_json = subscribe.framework_info.as_ref().is_some_and(extension_json::is_wanted);
+    let body = body.with_json_extension(wants_json && encoding == Encoding::Json);
     let response = warp::reply::stream(body).into_response();
     let media_type = HeaderValue::from_static(encoding.media_type());
     let response = respond::with_header(response, CONTENT_TYPE, media_type);

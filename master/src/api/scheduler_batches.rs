@@ -26,20 +26,29 @@ pub(super) async fn answer(
     request: &mut Request,
 ) -> Option<Result<Response, Rejection>> {
     let kind = request.headers.get(CONTENT_TYPE).filter(|_| request.method == Method::POST)?;
-    match kind.to_str().ok()? {
-        recordio::ACKNOWLEDGEMENTS_TYPE => Some(Box::pin(acknowledge_all(api, request)).await),
-        recordio::CALLS_TYPE => Some(Box::pin(take_all(api, request)).await),
+    let kind = kind.to_str().ok()?;
+    let (kind, encoding) =
+        kind.strip_suffix("+json").map_or((kind, Encoding::Protobuf), |it| (it, Encoding::Json));
+    match kind {
+        recordio::ACKNOWLEDGEMENTS_TYPE => {
+            Some(Box::pin(acknowledge_all(api, request, encoding)).await)
+        }
+        recordio::CALLS_TYPE => Some(Box::pin(take_all(api, request, encoding)).await),
         _ => None,
     }
 }
 
 /// Handles several acknowledgements in order, up to the first that the core refuses.
-async fn acknowledge_all(api: &Api, request: &mut Request) -> Result<Response, Rejection> {
+async fn acknowledge_all(
+    api: &Api,
+    request: &mut Request,
+    encoding: Encoding,
+) -> Result<Response, Rejection> {
     let (invalid, mut all) = (|| invalid("ACKNOWLEDGE"), Vec::new());
     for record in
         split(&request.take_body().await?, ACKNOWLEDGEMENT_BYTES_MAX).ok_or_else(invalid)?
     {
-        let (call, _permit) = read::<v1::Call>(Encoding::Protobuf, &record)?;
+        let (call, _permit) = read::<v1::Call>(encoding, &record)?;
         match calls::check(call, &request.caller, &|_| false) {
             Ok(CheckedCall::Other {
                 framework,
@@ -59,13 +68,17 @@ async fn acknowledge_all(api: &Api, request: &mut Request) -> Result<Response, R
 
 /// Queues all calls before it waits for an answer. The core refuses these kinds only for their
 /// subscription, so it takes none after one that it has refused.
-async fn take_all(api: &Api, request: &mut Request) -> Result<Response, Rejection> {
+async fn take_all(
+    api: &Api,
+    request: &mut Request,
+    encoding: Encoding,
+) -> Result<Response, Rejection> {
     use SchedulerCall::{Accept, Decline, Kill};
     let (invalid, mut all) = (|| invalid("ACCEPT, DECLINE or KILL"), Vec::new());
     let records = split(&request.take_body().await?, CALL_BYTES_MAX).ok_or_else(invalid)?;
     let mut first = None;
     for record in records {
-        match check(api, request, Encoding::Protobuf, &record).await? {
+        match check(api, request, encoding, &record).await? {
             (
                 CheckedCall::Other {
                     framework,

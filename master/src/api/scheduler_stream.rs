@@ -29,7 +29,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, debug, info_span};
 
 use crate::api::subscriptions::Open;
-use crate::api::{Api, scheduler_events};
+use crate::api::{Api, extension_json, scheduler_events};
 
 /// Timeout for a slow scheduler to read the remaining events.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -92,6 +92,7 @@ pub(crate) struct EventBody {
     open: Open,
     reader: (Caller, Guard),
     encoding: Encoding,
+    has_json_extension: bool,
     master: MasterInfo,
     is_over: bool,
     part_sent: Arc<Notify>,
@@ -113,11 +114,16 @@ impl EventBody {
             open,
             reader,
             encoding,
+            has_json_extension: false,
             master,
             is_over: false,
             part_sent: Arc::default(),
             _ended: ended.drop_guard(),
         }
+    }
+
+    pub(crate) fn with_json_extension(self, has_json_extension: bool) -> Self {
+        Self { has_json_extension, ..self }
     }
 
     fn append(&self, mut event: SchedulerEvent, piece: &mut Vec<u8>) {
@@ -127,7 +133,10 @@ impl EventBody {
             _ => {}
         }
         scheduler_events::hide_roles(&mut event, &Viewer::new(&self.reader.0, &self.reader.1));
-        let event = scheduler_events::encode(self.encoding, event, &self.master);
+        let event = match event {
+            SchedulerEvent::Extension(it) if self.has_json_extension => extension_json::encode(&it),
+            event => scheduler_events::encode(self.encoding, event, &self.master),
+        };
         recordio::append_record(piece, &event);
     }
 

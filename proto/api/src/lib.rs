@@ -23,6 +23,7 @@ pub mod previews;
 pub mod services;
 pub mod sessions;
 pub mod space;
+pub mod store;
 pub mod upgrades;
 pub mod usage;
 

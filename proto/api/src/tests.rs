@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     agents, apps, backups, gateways, history, hosts, images, jobs, masters, networks, offers,
-    plugins, previews, services, sessions, space, upgrades, usage,
+    plugins, previews, services, sessions, space, store, upgrades, usage,
 };
 
 fn description(role: &str) -> Value {
@@ -187,4 +187,16 @@ fn bodies_of_space_are_as_described() {
 #[test]
 fn bodies_of_plugins_are_as_described() {
     check::<plugins::Plugins>("master", &answer("get", "/plugins"));
+}
+
+#[test]
+fn bodies_of_the_store_are_as_described() {
+    check::<store::Get>("master", &request("post", "/store/get"));
+    check::<store::List>("master", &request("post", "/store/list"));
+    check::<store::Rows>("master", &answer("post", "/store/list"));
+    check::<store::Watch>("master", &request("post", "/store/watch"));
+    check::<store::Commit>("master", &request("post", "/store/commit"));
+    check::<store::Committed>("master", &answer("post", "/store/commit"));
+    check::<store::Conflict>("master", &answer("post", "/store/commit").replace("200", "409"));
+    check::<store::Lease>("master", &request("post", "/store/keep-alive"));
 }

@@ -44,5 +44,5 @@ pub use database::StoreError;
 pub use handle::StoreHandle;
 pub use open::{open, restore};
 pub use reserved::ReservedRows;
-pub use service::service;
+pub use service::StoreService;
 pub use state_machine::StoreStateMachine;

@@ -34,15 +34,6 @@ use crate::objects::Objects;
 /// The largest request: a transaction of the maximum size with its overhead.
 const REQUEST_BYTES_MAX: usize = 5 << 20;
 
-pub fn service(
-    handle: StoreHandle,
-    guard: Guard,
-    objects: Objects,
-) -> StateStoreServer<StoreService> {
-    StateStoreServer::new(StoreService { handle, guard, allowances: Allowances::new(objects) })
-        .max_decoding_message_size(REQUEST_BYTES_MAX)
-}
-
 fn is_master<T>(request: &Request<T>) -> bool {
     request.extensions().get::<Connection>().is_some_and(|it| it.party == Some(Party::Master))
 }
@@ -54,6 +45,14 @@ pub struct StoreService {
 }
 
 impl StoreService {
+    pub fn new(handle: StoreHandle, guard: Guard, objects: Objects) -> Arc<Self> {
+        Arc::new(Self { handle, guard, allowances: Allowances::new(objects) })
+    }
+
+    pub fn into_server(self: Arc<Self>) -> StateStoreServer<Self> {
+        StateStoreServer::from_arc(self).max_decoding_message_size(REQUEST_BYTES_MAX)
+    }
+
     /// Authorizes the use of a namespace. Returns the caller's principal.
     fn authorize<T>(
         &self,
