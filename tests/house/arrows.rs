@@ -395,7 +395,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-volumes",
         ],
     ),
-    ("meros-sdk", &["meros-integrity", "meros-placement", "meros-proto", "meros-services"]),
+    (
+        "meros-sdk",
+        &["meros-integrity", "meros-placement", "meros-proto", "meros-secrets", "meros-services"],
+    ),
     ("meros-examples", &["meros-proto", "meros-sdk"]),
     ("meros-outside", &["meros-plugin-api", "meros-proto", "meros-sdk"]),
     (

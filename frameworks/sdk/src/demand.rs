@@ -33,7 +33,7 @@ const CLASS_LABEL: &str = meros_proto::labels::PRIORITY_CLASS;
 
 /// Tasks of one shape that wait for resources.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Demand(extension::Demand);
+pub struct Demand(pub(crate) extension::Demand);
 
 impl Demand {
     /// `count` tasks of the role `*`, each of which needs the scalars and the ports of `each`. A

@@ -11,6 +11,29 @@
 //! # }
 //! ```
 //!
+//! A [`framework`] says which tasks should exist, and never sees an offer:
+//!
+//! ```no_run
+//! use meros_sdk::framework::{Framework, Plan, Planner};
+//! use meros_sdk::scheduler::{HandlerResult, Scheduler};
+//! use meros_sdk::{context::Context, task::Task};
+//!
+//! struct Sweepers;
+//!
+//! impl Planner for Sweepers {
+//!     async fn woken(&mut self, plan: &mut Plan) -> HandlerResult {
+//!         Ok(plan.want("sweeper", &Task::image("sweep").mem(32.0), 3)?)
+//!     }
+//! }
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let scheduler = Scheduler::elected(&Context::find()?, "sweepers").await?;
+//! Framework::new(scheduler).run(&mut Sweepers).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! A scheduler decides what to launch on offers and how to react to updates:
 //!
 //! ```no_run
@@ -49,17 +72,20 @@
 //! # }
 //! ```
 //!
-//! There are four levels, each built on the next and usable alone: [`mod@run_command`]; a [`scheduler`]
+//! There are four levels, each built on the next and usable alone: [`mod@run_command`] and [`framework`]; a [`scheduler`]
 //! with a handler; its parts ([`offers`], [`matching`], [`updates`], [`reconcile`], [`state`]), which
 //! make decisions but send nothing; and the [`driver`], a subscription with its calls and events,
-//! which Marathon uses. All of them use the [`http`] client. [`testing`] has a fake master for tests.
+//! which Marathon uses. All of them use the [`http`] client. [`testing`] has clusters for tests.
 //!
 //! Frameworks use the Mesos v1 scheduler API, so they run on Mesos, too. Only the masters' store for
 //! frameworks ([`state::Masters`]) and the leader [`election`] that uses it need Meros's masters,
-//! and only they act on reported [`demand`].
+//! as does a [`framework`], and only they act on reported [`demand`].
 
+pub mod context;
+pub mod framework;
 pub mod run_command;
 pub mod scheduler;
+pub mod task;
 
 pub mod demand;
 pub mod election;
@@ -74,5 +100,6 @@ pub mod http;
 
 pub mod testing;
 
+mod authorization;
 mod backoff;
 mod clock;

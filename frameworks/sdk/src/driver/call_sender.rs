@@ -18,6 +18,7 @@ use super::calls::{Link, Queued};
 use super::event::{CallFailed, CallFailure};
 use super::machine::Input;
 use super::subscription::PATH;
+use crate::authorization::Authorization;
 use crate::backoff::Backoff;
 use crate::http::{HttpClient, HttpError, Method, Response};
 
@@ -41,7 +42,7 @@ struct Attempt {
 pub(super) struct CallSender {
     pub(super) client: HttpClient,
     pub(super) encoding: Encoding,
-    pub(super) authorization: Option<String>,
+    pub(super) authorization: Authorization,
     pub(super) link: watch::Receiver<Option<Link>>,
     pub(super) unanswered: Arc<AtomicUsize>,
     pub(super) inbox: mpsc::Sender<Input>,
@@ -191,7 +192,10 @@ impl CallSender {
             };
             let delay = backoff.next(&mut self.rng);
             match answer {
-                Ok(response) => match ToCall::of(response.status.as_u16(), &response.text()) {
+                Ok(response) => match ToCall::of(
+                    self.authorization.status_of(response.status),
+                    &response.text(),
+                ) {
                     ToCall::Busy => {}
                     meaning => return answered(epoch, call, meaning, &response),
                 },
@@ -225,7 +229,8 @@ impl CallSender {
             ("accept", self.encoding.media_type()),
             ("mesos-stream-id", &link.stream_id),
         ];
-        if let Some(authorization) = &self.authorization {
+        let authorization = self.authorization.header();
+        if let Some(authorization) = &authorization {
             headers.push(("authorization", authorization));
         }
         self.client.request(Method::POST, url, &headers, body).await

@@ -20,9 +20,11 @@ use super::calls::{Calls, Link, Shared};
 use super::discovery::DiscoveredMasters;
 use super::event::Event;
 use super::machine::{Effect, Input, Machine};
-use super::options::{Credential, Options};
+use super::options::Options;
 use super::subscription::{Attempt, subscribe};
+use crate::authorization::Authorization;
 use crate::clock::Clock;
+use crate::context::Context;
 use crate::http::HttpClient;
 
 /// The maximum number of inputs that wait for the state machine. Streams and call queues block when
@@ -61,6 +63,22 @@ impl Driver {
         options: Options,
         discovered: DiscoveredMasters,
     ) -> Result<(Calls, Events), AddressError> {
+        Self::start_as(Authorization::None, options, discovered)
+    }
+
+    /// The same with the token of `context`, unless the options have a credential.
+    ///
+    /// # Errors
+    /// As [`Driver::start`].
+    pub fn start_in(context: &Context, options: Options) -> Result<(Calls, Events), AddressError> {
+        Self::start_as(context.authorization.clone(), options, DiscoveredMasters::default())
+    }
+
+    pub(crate) fn start_as(
+        authorization: Authorization,
+        options: Options,
+        discovered: DiscoveredMasters,
+    ) -> Result<(Calls, Events), AddressError> {
         let clock = Clock::start();
         let seed = options.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1);
         let machine = Machine::new(options.clone(), clock.now(), seed)?;
@@ -73,7 +91,10 @@ impl Driver {
         let stop = CancellationToken::new();
         let unanswered = Arc::new(AtomicUsize::new(0));
 
-        let authorization = options.credential.as_ref().map(Credential::basic);
+        let authorization = match &options.credential {
+            Some(credential) => Authorization::of(Some(credential)),
+            None => authorization,
+        };
         let mut call_senders = JoinSet::new();
         for (number, queue) in (1..).zip([ordered_queue, acknowledgement_queue]) {
             let call_sender = CallSender {
@@ -141,7 +162,7 @@ struct Runtime {
     options: Options,
     configured: Vec<Address>,
     discovered: DiscoveredMasters,
-    authorization: Option<String>,
+    authorization: Authorization,
     inbox: mpsc::Sender<Input>,
     events: mpsc::Sender<Event>,
     link: watch::Sender<Option<Link>>,

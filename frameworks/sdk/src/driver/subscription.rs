@@ -14,6 +14,7 @@ use super::address::Address;
 use super::discovery::DiscoveredMasters;
 use super::machine::Input;
 use super::succession;
+use crate::authorization::Authorization;
 use crate::http::{HttpClient, Limits, Method, StatusCode, Streaming};
 
 /// The path of the scheduler API.
@@ -30,7 +31,7 @@ pub(super) struct Attempt {
     pub(super) call: Box<scheduler::Call>,
     pub(super) within: Duration,
     pub(super) encoding: Encoding,
-    pub(super) authorization: Option<String>,
+    pub(super) authorization: Authorization,
     pub(super) configured: Vec<Address>,
     pub(super) discovered: DiscoveredMasters,
 }
@@ -48,13 +49,16 @@ pub(super) async fn subscribe(attempt: Attempt, inbox: mpsc::Sender<Input>) {
         ("accept", media_type),
         (subscription::HEADER, which.as_str()),
     ];
-    if let Some(authorization) = &attempt.authorization {
+    let authorization = attempt.authorization.header();
+    if let Some(authorization) = &authorization {
         headers.push(("authorization", authorization));
     }
     let body = wire::encode(attempt.encoding, attempt.call.as_ref());
     let last = match client.stream(Method::POST, &url, &headers, body).await {
         Err(error) => Input::Failed { attempt: number, why: error.to_string() },
-        Ok(stream) if stream.status != StatusCode::OK => refused(number, stream).await,
+        Ok(stream) if stream.status != StatusCode::OK => {
+            refused(number, &attempt.authorization, stream).await
+        }
         Ok(stream) => {
             attempt.discovered.learn(&attempt.master, stream.header(MASTERS_HEADER));
             let stream_id = stream.header("mesos-stream-id").map(str::to_owned);
@@ -82,8 +86,8 @@ pub(super) async fn subscribe(attempt: Attempt, inbox: mpsc::Sender<Input>) {
     let _ = inbox.send(last).await;
 }
 
-async fn refused(attempt: u64, stream: Streaming) -> Input {
-    let status = stream.status.as_u16();
+async fn refused(attempt: u64, caller: &Authorization, stream: Streaming) -> Input {
+    let status = caller.status_of(stream.status);
     let location = stream.header("location").map(str::to_owned);
     let body = match stream.whole(REFUSAL_BYTES_MAX).await {
         Ok(response) => response.text(),

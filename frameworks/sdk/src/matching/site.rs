@@ -3,7 +3,8 @@
 use std::fmt;
 
 use meros_placement::ranges_text;
-use meros_proto::attributes::{AttributeValue, Attributes};
+use meros_proto::attributes::{AttributeError, AttributeValue, Attributes};
+use meros_proto::v1;
 
 /// The location of an offer or a task.
 #[derive(Debug, Clone, Default)]
@@ -55,6 +56,21 @@ impl fmt::Display for Field {
 }
 
 impl Site {
+    /// From the fields of an offer or an agent.
+    pub(crate) fn of(
+        hostname: &str,
+        domain: Option<&v1::DomainInfo>,
+        attributes: &[v1::Attribute],
+    ) -> Result<Self, AttributeError> {
+        let domain = domain.and_then(|it| it.fault_domain.as_ref());
+        Ok(Self {
+            hostname: hostname.to_owned(),
+            region: domain.and_then(|it| it.region.as_ref()?.name.clone()),
+            zone: domain.and_then(|it| it.zone.as_ref()?.name.clone()),
+            attributes: Attributes::from_protos(attributes)?,
+        })
+    }
+
     /// The field's value as text, or `None` if the agent has no such attribute.
     pub fn value(&self, field: &Field) -> Option<String> {
         match field {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use meros_proto::attributes::{AttributeError, Attributes};
+use meros_proto::attributes::AttributeError;
 use meros_proto::ids::{AgentId, IdError, OfferId};
 use meros_proto::resources::{ResourceError, Resources, Role, RoleError};
 use meros_proto::v1;
@@ -79,12 +79,7 @@ impl Offer {
             agent: AgentId::from_proto(message.agent_id.as_ref())?,
             role: role.map_or(Ok(Role::star()), Role::parse)?,
             resources: Resources::from_protos(&message.resources)?,
-            site: Site {
-                hostname: message.hostname().to_owned(),
-                region: region(&message),
-                zone: zone(&message),
-                attributes: Attributes::from_protos(&message.attributes)?,
-            },
+            site: Site::of(message.hostname(), message.domain.as_ref(), &message.attributes)?,
             message,
             state: Arc::new(State { void: AtomicBool::new(false), returns: Arc::clone(returns) }),
             used: false,
@@ -152,12 +147,4 @@ impl Drop for Offer {
         let mut returns = self.state.returns.lock().unwrap_or_else(PoisonError::into_inner);
         returns.push((self.id.clone(), how));
     }
-}
-
-fn region(message: &v1::Offer) -> Option<String> {
-    message.domain.as_ref()?.fault_domain.as_ref()?.region.as_ref()?.name.clone()
-}
-
-fn zone(message: &v1::Offer) -> Option<String> {
-    message.domain.as_ref()?.fault_domain.as_ref()?.zone.as_ref()?.name.clone()
 }

@@ -1,8 +1,11 @@
 //! The actions that a handler can take.
 
+use std::time::Duration;
+
 use meros_proto::ids::{AgentId, FrameworkId, IdError, TaskId};
 use meros_proto::resources::Role;
 use meros_proto::v1;
+use tokio::time::Instant;
 
 use super::stored_state::StoredState;
 use crate::demand::{Demand, Demands};
@@ -20,6 +23,7 @@ pub struct Cluster {
     pub(super) stored_state: StoredState,
     pub(super) roles: Vec<Role>,
     pub(super) finished: bool,
+    pub(super) alarm: Option<Instant>,
 }
 
 /// Why tasks were not launched. The offer is declined unless it is invalid.
@@ -101,6 +105,12 @@ impl Cluster {
     /// sent after the handler's launches, and again to each new master.
     pub fn demand(&mut self, demand: Demand) {
         self.demands.set(demand);
+    }
+
+    /// Has [`Handler::woken`](super::Handler::woken) called after `delay`, or earlier if that was asked for already.
+    /// That call ends all such requests.
+    pub fn wake_after(&mut self, delay: Duration) {
+        self.alarm = self.alarm.into_iter().chain(Instant::now().checked_add(delay)).min();
     }
 
     /// Ends the scheduler after the current call of the handler. An ephemeral one kills its tasks;

@@ -36,6 +36,13 @@ pub trait Handler: Send {
         status: &v1::TaskStatus,
     ) -> impl Future<Output = HandlerResult> + Send;
 
+    /// The scheduler has started, the time of [`Cluster::wake_after`] has come, or a [`Waker`](super::Waker) was
+    /// used. It may not be subscribed.
+    fn woken(&mut self, cluster: &mut Cluster) -> impl Future<Output = HandlerResult> + Send {
+        let _ = cluster;
+        async { Ok(()) }
+    }
+
     /// The subscription was lost. Tasks keep running, but offers are invalid.
     fn disconnected(
         &mut self,

@@ -4,18 +4,20 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use meros_proto::ids::{AgentId, TaskId};
 use meros_proto::resources::{Role, RoleError};
 use meros_proto::task_state::is_terminal;
 use meros_proto::v1;
 use meros_proto::v1::scheduler::call;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error, info, warn};
 
 use super::cluster::Cluster;
 use super::handler::{Handler, HandlerResult};
 use super::settings::Scheduler;
 use super::stored_state::StoredState;
+use super::waker::Waker;
 use crate::clock::Clock;
 use crate::driver::{AddressError, Driver, Event, Events, SendError, Subscribed, Update};
 use crate::offers::{Directive, Pool};
@@ -67,7 +69,8 @@ pub(super) async fn run(
     }
     let ephemeral = framework.failover_timeout() == 0.0;
     let seed = scheduler.options.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1);
-    let (calls, events) = Driver::start(scheduler.options)?;
+    let (calls, events) =
+        Driver::start_as(scheduler.authorization, scheduler.options, scheduler.discovered)?;
     let cluster = Cluster {
         calls: calls.clone(),
         pool: Pool::new(scheduler.policy.clone(), roles.clone(), seed.wrapping_add(1)),
@@ -76,6 +79,7 @@ pub(super) async fn run(
         stored_state,
         roles,
         finished: false,
+        alarm: None,
     };
     let runner = Runner {
         cluster,
@@ -85,6 +89,7 @@ pub(super) async fn run(
         reconciler: Reconciler::new(scheduler.pace, seed.wrapping_add(2)),
         unsent: VecDeque::new(),
         ephemeral,
+        waker: scheduler.waker,
     };
     runner.run(handler, events, shutdown).await
 }
@@ -98,6 +103,7 @@ struct Runner {
     /// Calls that didn't fit into the queue.
     unsent: VecDeque<Directive>,
     ephemeral: bool,
+    waker: Waker,
 }
 
 impl Runner {
@@ -108,19 +114,27 @@ impl Runner {
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), RunError> {
         let mut shutdown = std::pin::pin!(shutdown);
+        self.wake(handler).await;
         while !self.cluster.finished {
-            let deadline = self.act();
+            let (deadline, alarm) = (self.act(), self.cluster.alarm);
             tokio::select! {
                 event = events.next() => match event {
                     Some(event) => self.event(handler, event).await?,
                     None => return Ok(()),
                 },
                 () = self.clock.sleep_until(deadline) => {}
+                Some(()) = OptionFuture::from(alarm.map(sleep_until)) => self.wake(handler).await,
+                () = self.waker.used() => self.wake(handler).await,
                 () = &mut shutdown => self.cluster.finish(),
             }
         }
         self.end(events).await;
         Ok(())
+    }
+
+    async fn wake(&mut self, handler: &mut impl Handler) {
+        self.cluster.alarm = None;
+        log_failure("woken", handler.woken(&mut self.cluster)).await;
     }
 
     async fn event(&mut self, handler: &mut impl Handler, event: Event) -> Result<(), RunError> {

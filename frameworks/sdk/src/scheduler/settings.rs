@@ -10,13 +10,19 @@ use meros_proto::v1::framework_info::{Capability, capability};
 use super::handler::Handler;
 use super::run::{self, RunError};
 use super::stored_state::StoredState;
-use crate::driver::Options;
+use super::waker::Waker;
+use crate::authorization::Authorization;
+use crate::context::Context;
+use crate::driver::{DiscoveredMasters, Options};
+use crate::election::{Election, Leadership};
 use crate::offers::Policy;
 use crate::reconcile::Pace;
-use crate::state::{AsyncStore, StateStore};
+use crate::state::{AsyncStore, Masters, StateError, StateStore};
 
 /// How long the tasks of a scheduler with a store survive without it.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
+/// After this time another process replaces an elected scheduler that has crashed.
+const LEASE: Duration = Duration::from_secs(10);
 
 /// A scheduler that isn't running yet. Its fields can be changed before [`Scheduler::run`].
 #[derive(Debug)]
@@ -28,6 +34,10 @@ pub struct Scheduler {
     /// The intervals of reconciliation.
     pub pace: Pace,
     pub(super) store: Option<AsyncStore>,
+    pub(super) authorization: Authorization,
+    pub(super) discovered: DiscoveredMasters,
+    pub(super) waker: Waker,
+    leadership: Option<Leadership>,
 }
 
 impl Scheduler {
@@ -43,6 +53,32 @@ impl Scheduler {
         Self::new(masters, framework(name, FAILOVER_TIMEOUT), Some(AsyncStore::new(store)))
     }
 
+    /// An [ephemeral](Self::ephemeral) framework in the context's cluster and namespace.
+    ///
+    /// # Errors
+    /// The namespace's name is invalid.
+    pub fn ephemeral_in(context: &Context, name: &str) -> Result<Self, RunError> {
+        Self::ephemeral(&context.masters().join(","), name).calling_as(context)
+    }
+
+    /// A framework in the context's cluster and namespace, whose [store](Self::with_store) the masters keep. It waits
+    /// until this process leads those with the same name. Its run fails with [`StateError::LeaseEnded`] once it doesn't.
+    ///
+    /// # Errors
+    /// See [`RunError`].
+    pub async fn elected(context: &Context, name: &str) -> Result<Self, RunError> {
+        let store = Masters::of(context, name)?;
+        let discovered = store.discovered().clone();
+        let candidate = uuid::Uuid::new_v4().to_string();
+        let leadership = Election::new(store, "leader", LEASE).campaign(&candidate, |_| {}).await?;
+        let scheduler = Self::with_store(&context.masters().join(","), name, leadership.store());
+        Self { discovered, leadership: Some(leadership), ..scheduler }.calling_as(context)
+    }
+
+    fn calling_as(self, context: &Context) -> Result<Self, RunError> {
+        Ok(Self { authorization: context.authorization.clone(), ..self }.roles(&[context.role()?]))
+    }
+
     fn new(masters: &str, framework: v1::FrameworkInfo, store: Option<AsyncStore>) -> Self {
         let masters = masters.split(',').map(str::trim).filter(|master| !master.is_empty());
         Self {
@@ -50,7 +86,21 @@ impl Scheduler {
             policy: Policy::default(),
             pace: Pace::default(),
             store,
+            authorization: Authorization::None,
+            discovered: DiscoveredMasters::default(),
+            waker: Waker::default(),
+            leadership: None,
         }
+    }
+
+    /// For events from outside.
+    pub fn waker(&self) -> Waker {
+        self.waker.clone()
+    }
+
+    /// That of an [elected](Self::elected) scheduler. Its store also takes the author's own rows.
+    pub fn leadership(&self) -> Option<&Leadership> {
+        self.leadership.as_ref()
     }
 
     /// Requests offers for `roles` instead of `*`.
@@ -81,7 +131,16 @@ impl Scheduler {
             Some(store) => StoredState::open(store).await?,
             None => StoredState::ephemeral(),
         };
-        run::run(self, stored_state, handler, shutdown).await
+        let Some(leadership) = self.leadership.take() else {
+            return run::run(self, stored_state, handler, shutdown).await;
+        };
+        let result = tokio::select! {
+            result = run::run(self, stored_state, handler, shutdown) => result,
+            () = leadership.lost().cancelled() => return Err(StateError::LeaseEnded(None).into()),
+        };
+        // If that fails, the lease expires.
+        let _ = tokio::time::timeout(LEASE / 5, leadership.resign()).await;
+        result
     }
 }
 

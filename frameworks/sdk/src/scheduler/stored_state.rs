@@ -11,6 +11,8 @@ use crate::state::{AsyncStore, StateError, Transaction};
 
 const FRAMEWORK_ID: &str = "framework/id";
 const TASK_PREFIX: &str = "task/";
+/// The masters' store takes no more in one transaction.
+const CHANGES_MAX: usize = 128;
 
 /// The state in memory and, if there is a store, in the store.
 #[derive(Debug)]
@@ -70,10 +72,12 @@ impl StoredState {
         &mut self,
         tasks: &[(TaskId, AgentId)],
     ) -> Result<(), StateError> {
-        let rows = tasks.iter().fold(Transaction::new(), |rows, (task, agent)| {
-            rows.put(format!("{TASK_PREFIX}{task}"), agent.as_str().to_owned())
-        });
-        self.commit(rows).await?;
+        for tasks in tasks.chunks(CHANGES_MAX) {
+            let rows = tasks.iter().fold(Transaction::new(), |rows, (task, agent)| {
+                rows.put(format!("{TASK_PREFIX}{task}"), agent.as_str().to_owned())
+            });
+            self.commit(rows).await?;
+        }
         self.tasks.extend(tasks.iter().cloned());
         Ok(())
     }
@@ -83,22 +87,22 @@ impl StoredState {
         &mut self,
         tasks: impl IntoIterator<Item = &'a TaskId>,
     ) -> Result<(), StateError> {
-        let mut rows = Transaction::new();
-        for task in tasks {
-            if self.tasks.remove(task).is_some() {
-                rows = rows.delete(format!("{TASK_PREFIX}{task}"));
-            }
+        let stored =
+            Vec::from_iter(tasks.into_iter().filter(|it| self.tasks.remove(*it).is_some()));
+        for tasks in stored.chunks(CHANGES_MAX) {
+            let keys = tasks.iter().map(|task| format!("{TASK_PREFIX}{task}"));
+            let rows = keys.fold(Transaction::new(), Transaction::delete);
+            self.commit(rows).await?;
         }
-        self.commit(rows).await
+        Ok(())
     }
 
     /// Removes everything, because the framework was removed.
     pub(super) async fn clear(&mut self) -> Result<(), StateError> {
-        let rows = self.tasks.keys().fold(Transaction::new().delete(FRAMEWORK_ID), |rows, task| {
-            rows.delete(format!("{TASK_PREFIX}{task}"))
-        });
-        self.commit(rows).await?;
-        (self.framework_id, self.tasks) = (None, BTreeMap::new());
+        let tasks = Vec::from_iter(self.tasks.keys().cloned());
+        self.over(&tasks).await?;
+        self.commit(Transaction::new().delete(FRAMEWORK_ID)).await?;
+        self.framework_id = None;
         Ok(())
     }
 

@@ -13,13 +13,14 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::Lease;
 use super::connections::Connections;
+use crate::authorization::Authorization;
 use crate::backoff::Backoff;
+use crate::context::Context;
 use crate::driver::{AddressError, Credential, DiscoveredMasters};
 use crate::state::store::check_keys;
 use crate::state::{Change, Expect, Row, StateError, StateStore, Transaction};
@@ -48,7 +49,7 @@ struct Shared {
     masters: Connections,
     /// The index of the last master that answered.
     current: AtomicUsize,
-    authorization: Option<AsciiMetadataValue>,
+    authorization: Authorization,
     runtime: Handle,
 }
 
@@ -63,12 +64,25 @@ impl Masters {
         namespace: impl Into<String>,
         credential: Option<&Credential>,
     ) -> Result<Self, AddressError> {
-        let masters = Connections::new(masters)?;
-        // Base64 is always a valid header.
-        let authorization = credential.and_then(|one| one.basic().parse().ok());
+        Self::with(masters, namespace.into(), Authorization::of(credential))
+    }
+
+    /// The store `name` of the context's namespace. Must be called in a Tokio runtime.
+    ///
+    /// # Errors
+    /// See [`AddressError`].
+    pub fn of(context: &Context, name: &str) -> Result<Self, AddressError> {
+        Self::with(context.masters(), context.qualified(name), context.authorization.clone())
+    }
+
+    fn with(
+        masters: &[String],
+        namespace: String,
+        authorization: Authorization,
+    ) -> Result<Self, AddressError> {
         let shared = Shared {
-            namespace: namespace.into(),
-            masters,
+            namespace,
+            masters: Connections::new(masters)?,
             current: AtomicUsize::new(0),
             authorization,
             runtime: Handle::current(),
@@ -223,8 +237,9 @@ impl Masters {
                 master.map_err(|error| StateError::Refused(error.to_string()))?;
             let client = StateStoreClient::new(channel);
             let mut request = Request::new(message.clone());
-            if let Some(authorization) = &self.shared.authorization {
-                request.metadata_mut().insert("authorization", authorization.clone());
+            let caller = &self.shared.authorization;
+            if let Some(header) = caller.header().and_then(|it| it.parse().ok()) {
+                request.metadata_mut().insert("authorization", header);
             }
             let call = call(client.max_decoding_message_size(ANSWER_BYTES_MAX), request);
             let answer = timeout(ANSWER_TIMEOUT, call).await;
@@ -235,6 +250,11 @@ impl Masters {
             }
             let why = match answer {
                 Ok(Ok(answer)) => return Ok(answer.into_inner()),
+                Ok(Err(status))
+                    if status.code() == Code::Unauthenticated && caller.is_renewed() =>
+                {
+                    status.message().to_owned()
+                }
                 Ok(Err(status)) => match interpret_error(&status, self.under) {
                     Some(error) => return Err(error),
                     None => status.message().to_owned(),
