@@ -1,0 +1,260 @@
+"""A framework without offers: its author says which tasks should exist, and is told what becomes of them.
+
+A task's id is `GROUP.RANDOM`, or `GROUP.KEY.RANDOM` if it runs once. So a new process needs no other rows than the
+scheduler's to know its groups.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+import time
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from .constraints import Constraint, fields_of
+from .context import DEFAULT_NAMESPACE, Context, Json
+from .group import Group, Member
+from .offer import Offer
+from .scheduler import ENDED, Scheduler
+from .task import BRIDGE, HOST, Task
+
+# Most tasks get an ordinary offer within so many seconds, and need no hold.
+_DEMAND_AFTER = 1.0
+# Keeps a call below the masters' limit.
+_TASKS_IN_OFFER_MAX = 256
+_GROUP_NAME = "[a-z0-9-]{1,63}", "1 to 63 of a-z, 0-9 and -"
+_KEY = "[A-Za-z0-9_-]{1,128}", "1 to 128 letters, digits, - and _"
+
+
+@dataclass(frozen=True)
+class Change:
+    """A task has a new state or health. After a restart or a failover, the same change may come again."""
+
+    group: str
+    key: str | None
+    task_id: str
+    state: str
+    """Such as `running`, `finished`, `failed`, `killed` or `unreachable`."""
+    has_ended: bool
+    message: str
+    status: Json
+    """Mesos's `TaskStatus`."""
+
+
+@dataclass
+class _Agent:
+    fields: dict[str, str]
+    runtimes: list[str]
+
+    def can_run(self, task: Task) -> bool:
+        has_outage = any(it.startswith("network-outage=") for it in self.runtimes)
+        named = set(task.networks) - {BRIDGE, HOST}
+        if (named and not self.has_networks) or (has_outage and (named or (task.image and not task.networks))):
+            return False
+        return not self.runtimes or any(it in self.runtimes for it in (("images", "docker") if task.image else ("commands",)))
+
+    @property
+    def has_networks(self) -> bool:
+        return "cluster-network" in self.runtimes
+
+
+class Framework(Scheduler):
+    """Call `want` and `run_once` before `run`, or from its timers and `on_change`."""
+
+    def __init__(self, name: str, context: Context | None = None, *, role: str | None = None, durable: bool = True) -> None:
+        super().__init__(name, context, role=role, durable=durable)
+        self._groups: dict[str, Group] = {}
+        self._agents: dict[str, _Agent] = {}
+        self._listeners: list[Callable[[Change], object]] = []
+        self._changed: set[str] = set()
+        self._waiting_groups: dict[str, Group] = {}
+        self._should_revive = False
+
+    def want(self, group: str, task: Task, count: int = 1) -> None:
+        """Keeps `count` tasks with the name `group`, and replaces those that end. Another `task` applies only to new ones."""
+        if not isinstance(count, int) or count < 0:
+            raise ValueError(f"the count of {group} is {count!r}, but must be a whole number from 0")
+        found = self._group(_checked(group, *_GROUP_NAME))
+        if (task, count) != (found.task, found.wanted):
+            self._should_revive |= task != found.task or count > found.wanted
+            found.delay = found.delay if task == found.task else 0
+            found.task, found.wanted = task, count
+
+    def run_once(self, group: str, key: str, task: Task) -> None:
+        """Queues a task that isn't replaced, unless one with this key waits or runs. The queue isn't stored."""
+        found = self._group(_checked(group, *_GROUP_NAME))
+        if _checked(key, *_KEY) not in found.by_key:
+            self._should_revive |= not found.queue
+            found.queue.setdefault(key, task)
+
+    def cancel(self, group: str, key: str) -> None:
+        """Takes a task of `run_once` out of the queue, or kills it."""
+        if found := self._groups.get(group):
+            self._should_revive |= found.queue.pop(key, None) is not None
+            self._changed.add(group)
+            if key in found.by_key:
+                self.kill(found.by_key[key])
+
+    def running(self, group: str) -> list[str]:
+        """The ids of its tasks that are known to run."""
+        members = self._groups[group].members if group in self._groups else {}
+        return [task_id for task_id, it in members.items() if it.state == "TASK_RUNNING"]
+
+    def on_change(self, listener: Callable[[Change], object]) -> Callable[[Change], object]:
+        """A decorator. The framework forgets an ended task only after the function has returned."""
+        self._listeners.append(listener)
+        return listener
+
+    def kill(self, task_id: str) -> None:
+        group = self._group(task_id.split(".")[0])
+        if member := group.members.get(task_id):
+            group.put(task_id, replace(member, is_killed=True))
+            super().kill(task_id)
+
+    def on_start(self) -> None:
+        for task_id in self.tasks:
+            self._group_of(task_id)
+
+    def on_agents(self, agents: Json) -> None:
+        if agents["begins_snapshot"]:
+            self._agents.clear()
+        for agent in agents["agents"]:
+            self._agents.pop(agent["id"], None)
+            if agent["agent_info"]:
+                self._agents[agent["id"]] = _Agent(fields_of(agent["agent_info"]), agent["runtimes"])
+        self._changed.update(self._waiting_groups)
+        self._should_revive = True
+
+    def on_offers(self, offers: list[Offer]) -> None:
+        now = time.monotonic()
+        for offer in offers:
+            tasks: list[Json] = []
+            for group in sorted(self._waiting_groups.values(), key=lambda it: it.name != offer.held_for):
+                while len(tasks) < _TASKS_IN_OFFER_MAX and not group.is_delayed(now) and (info := self._place(group, offer, now)):
+                    tasks.append(info)
+            if tasks:
+                self.launch(offer, tasks)
+
+    def on_update(self, status: Json) -> None:
+        task_id, state = status["task_id"]["value"], status["state"]
+        group = self._group_of(task_id)
+        before = group.members[task_id]
+        member = replace(before, state=state, is_healthy=status.get("healthy", before.is_healthy))
+        if member == before:
+            return
+        if state in ENDED:
+            group.remove(task_id)
+        else:
+            group.put(task_id, member)
+        self._should_revive |= state in ENDED or not member.counts
+        if state == "TASK_DROPPED" and member.task and not member.is_killed:
+            # It has never reached its agent.
+            if member.key is not None:
+                group.queue.setdefault(member.key, member.task)
+            return
+        change = Change(group.name, member.key, task_id, state[5:].lower(), state in ENDED, status.get("message", ""), status)
+        try:
+            for listener in self._listeners:
+                listener(change)
+        except Exception:
+            # The update comes again.
+            group.put(task_id, before)
+            raise
+        if state in ENDED and member.key is None and not member.is_killed:
+            self._back_off(group, member)
+
+    def on_round_end(self) -> None:
+        now = time.monotonic()
+        for group in [self._groups[name] for name in self._changed]:
+            for task_id in group.surplus():
+                self.kill(task_id)
+            self._note_waiting(group, now)
+            if not (group.wanted or group.members or group.queue):
+                del self._groups[group.name]
+        self._changed.clear()
+        wants_offers = any(not it.is_delayed(now) for it in self._waiting_groups.values())
+        if wants_offers != self._wants_offers or (wants_offers and self._should_revive):
+            self.want_offers(wants_offers)
+        self._should_revive = False
+
+    def _group(self, name: str) -> Group:
+        self._changed.add(name)
+        return self._groups.get(name) or self._groups.setdefault(name, Group(name))
+
+    def _group_of(self, task_id: str) -> Group:
+        """Adds the task to its group if another process has launched it."""
+        name, *rest = task_id.split(".")
+        group = self._group(name)
+        if task_id not in group.members:
+            group.put(task_id, Member(self.tasks[task_id], rest[0] if len(rest) == 2 else None))
+        return group
+
+    def _place(self, group: Group, offer: Offer, now: float) -> Json:
+        """The `TaskInfo` of the group's next task, if that fits."""
+        key, task = group.next() or (None, None)
+        agent = self._agents.get(offer.agent_id)
+        if not (task and agent and self._test_for(group, task)(agent)) or (resources := offer.take(task.needs)) is None:
+            return None
+        task_id = ".".join(filter(None, (group.name, key, secrets.token_hex(6))))
+        group.put(task_id, Member(offer.agent_id, key, task, now))
+        self._changed.add(group.name)
+        without_networks = HOST if self.context.namespace == DEFAULT_NAMESPACE else BRIDGE
+        return task.info(group.name, task_id, offer.agent_id, resources, "default" if agent.has_networks else without_networks)
+
+    def _test_for(self, group: Group, task: Task) -> Callable[[_Agent], bool]:
+        """Whether an agent suits the task beside the group's others."""
+        constraints = []
+        for constraint in map(Constraint.parse, task.constraints):
+            others = Counter[str]()
+            for agent_id, count in group.on_agents.items() if constraint.compares else ():
+                if (agent := self._agents.get(agent_id)) and constraint.field in agent.fields:
+                    others[agent.fields[constraint.field]] += count
+            constraints.append((constraint, others))
+        return lambda agent: agent.can_run(task) and all(it.allows(agent.fields, others) for it, others in constraints)
+
+    def _back_off(self, group: Group, member: Member) -> None:
+        now = time.monotonic()
+        group.note_end(member, now)
+        if group.delayed_since == now:
+            self._look_again(group, group.delay)
+
+    def _look_again(self, group: Group, seconds: float) -> None:
+        def look() -> None:
+            self._group(group.name)
+            self._should_revive = True
+
+        self.call_later(seconds, look)
+
+    def _note_waiting(self, group: Group, now: float) -> None:
+        _, task = group.next() or (None, None)
+        if task is None:
+            group.waits_since = None
+            self._waiting_groups.pop(group.name, None)
+            if group.name in self._demands:
+                self.demand({"id": group.name, "count": 0})
+        elif group.waits_since is None:
+            group.waits_since = now
+            self._waiting_groups[group.name] = group
+            self._look_again(group, _DEMAND_AFTER)
+        elif now - group.waits_since >= _DEMAND_AFTER and (demand := self._demand_of(group, task, now)) != self._demands.get(group.name):
+            self.demand(demand)
+
+    def _demand_of(self, group: Group, task: Task, now: float) -> Json:
+        demand = {"id": group.name, "count": group.waiting, "scalars": task.needs, "delayed": group.is_delayed(now)}
+        suits = self._test_for(group, task)
+        unsuited = [agent_id for agent_id, agent in self._agents.items() if not suits(agent)]
+        if len(unsuited) * 2 > len(self._agents):
+            demand |= {"only_agents": True, "agents": sorted(self._agents.keys() - set(unsuited))}
+        else:
+            demand["agents"] = unsuited
+        # Where a launch changes which agents suit, one hold on each agent is enough.
+        compares = any(Constraint.parse(it).compares for it in task.constraints)
+        return demand | {"priority_class": task.priority_class or "", "max_per_agent": int(compares)}
+
+
+def _checked(name: str, pattern: str, rule: str) -> str:
+    if not re.fullmatch(pattern, name):
+        raise ValueError(f"{name!r} must have {rule}")
+    return name
