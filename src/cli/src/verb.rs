@@ -7,7 +7,7 @@ use meros_cli_apps::{app, marathon};
 use meros_cli_images::{build, image};
 use meros_cli_objects::gateway::{self, acme, certificate, domain, route};
 use meros_cli_objects::{
-    alert, auth, backup, namespace, network, quota, secret, services, token, volume,
+    alert, auth, backup, identity, namespace, network, quota, secret, services, token, volume,
 };
 use meros_cli_shared::arguments::{api_in, argument};
 use meros_cli_shared::cluster::namespace::{OPTION, choose, require};
@@ -126,6 +126,9 @@ Examples:
     /// List, create or revoke API tokens
     #[command(subcommand)]
     Token(token::Order),
+    /// List, create, update or remove the identities whose tokens tasks get
+    #[command(subcommand)]
+    Identity(identity::Order),
     /// Show who you are and what you may do; set the policies of groups of users
     #[command(subcommand)]
     Auth(auth::Order),
@@ -249,6 +252,7 @@ async fn dispatch(verb: Verb) -> Result<(), Failure> {
         Verb::Backup(order) => backup::run(order).await,
         Verb::Namespace(order) => namespace::run(order).await,
         Verb::Framework(order) => frameworks::run(order).await,
+        Verb::Identity(order) => identity::run(order).await,
         Verb::Token(order) => token::run(order).await,
         Verb::Auth(order) => auth::run(order).await,
         Verb::Plugin(order) => plugin::run(order).await,

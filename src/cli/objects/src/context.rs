@@ -1,7 +1,8 @@
 //! `meros context`: named addresses and credentials of clusters.
 //!
 //! The current context only replaces the defaults of flags. One that `--context` names also
-//! overrides variables, which would otherwise send the command to another cluster.
+//! overrides variables, which would otherwise send the command to another cluster. Without a current
+//! one, a task with an identity has the context of that.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use std::process::ExitCode;
 use std::{env, fs, io};
 
 use clap::{ArgMatches, Command};
-use meros_cli_shared::client::credential::{Credential, SESSION_NAMESPACE};
+use meros_cli_shared::client::credential::{Credential, SESSION_NAMESPACE, TASK_CONTEXT};
 use meros_cli_shared::client::front::Implied;
 use meros_cli_shared::client::learned::MastersOfMarathon;
 use meros_cli_shared::cluster::namespace;
@@ -19,6 +20,7 @@ use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_shared::output::watch::{self, Watch};
 use meros_runtime::{text_file, whole_file};
+use meros_sdk::context::Context as TaskContext;
 use meros_sdk::http::trust_authorities;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -237,12 +239,15 @@ pub fn apply(
     let named = meros_cli_shared::arguments::argument::<String>(&first, "context")
         .filter(|name| !name.is_empty());
     let of_variable = env::var(namespace::VARIABLE).ok().filter(|it| !it.is_empty());
-    let Some(name) = named.or(all.current.as_ref()) else {
+    let stored = named.or(all.current.as_ref()).map(|name| all.get(name)).transpose()?;
+    let task = if stored.is_none() { TaskContext::of_task() } else { Ok(None) };
+    let task = task.map_err(|error| Failure::new(error.to_string()))?;
+    let of_task = task.as_ref().map(Context::of_task);
+    let Some(context) = stored.or(of_task.as_ref()) else {
         declare_implied(&first, &Context::default());
         declare_masters_of_marathon(&first);
         return Ok(of_variable.map_or(first, |name| parse(with_namespace(command, name.leak()))));
     };
-    let context = all.get(name)?;
     // clap keeps defaults for the life of the process.
     let addresses = context.addresses().map(|(flag, address)| (flag, &*address.leak()));
     let command = with_defaults(command, &addresses, named.is_some());
@@ -256,6 +261,9 @@ pub fn apply(
     let is_its_user = is_followed && (named.is_some() || Credential::of_variables().is_none());
     if is_its_user && let Some(credential) = context.credential()? {
         credential.choose();
+        if let Some(task) = task {
+            TASK_CONTEXT.get_or_init(|| task);
+        }
         if let Some(namespace) = context.provider.as_ref().and(context.namespace.as_ref()) {
             SESSION_NAMESPACE.get_or_init(|| namespace.clone());
         }
@@ -319,6 +327,16 @@ fn with_defaults(
 }
 
 impl Context {
+    fn of_task(task: &TaskContext) -> Self {
+        let header = task.authorization().unwrap_or_default();
+        Self {
+            master: task.masters().join(","),
+            token: meros_access::api_token::in_header(&header),
+            namespace: Some(task.namespace().to_owned()),
+            ..Self::default()
+        }
+    }
+
     fn addresses(&self) -> [(&'static str, String); 3] {
         let hosts = self.master.split(',').map(|address| {
             let address = address.trim().trim_end_matches('/');

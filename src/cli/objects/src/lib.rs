@@ -11,6 +11,7 @@ pub mod auth;
 pub mod backup;
 pub mod context;
 pub mod gateway;
+pub mod identity;
 mod identity_provider;
 pub mod login;
 pub mod namespace;

@@ -36,7 +36,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["master", "agent", "marathon", "batch", "alert", "maintenance", "plugin", "debug"],
     ),
     ("Sharing resources", &["namespace", "framework", "role", "quota", "weight", "priority"]),
-    ("Users", &["context", "logout", "token", "auth", "proxy"]),
+    ("Users", &["context", "logout", "token", "identity", "auth", "proxy"]),
 ];
 
 const RULES: &str = "\

@@ -47,6 +47,7 @@ const NOUNS: &[(&str, &[&str])] = &[
     ("weight", &["weights"]),
     ("priority", &["priorities"]),
     ("token", &["tokens"]),
+    ("identity", &["identities"]),
     ("plugin", &["plugins"]),
     ("maintenance", &[]),
     ("context", &["contexts"]),

@@ -41,6 +41,7 @@ pub(crate) const FOR_OBJECTS: &[&str] = &[
     "certificate",
     "alert",
     "token",
+    "identity",
     "apply",
     "diff",
 ];

@@ -412,6 +412,7 @@ impl Api {
                 Err(self.rejected(&answer).hint(match self.audience.get() {
                     _ if code == Some(ErrorCode::ClocksDiffer) => "the hosts' clocks must be within 30 s: run an NTP client on each",
                     _ if answer.header(PEER_HEADER).is_some() => "start it with --access cluster",
+                    _ if super::credential::TASK_CONTEXT.get().is_some() => "the task's identity was removed, or its agent hasn't reached a leader for two minutes",
                     Some(Audience::Master) if Path::new(CLUSTER_SETTINGS).exists() => "the token is wrong, expired or removed; `meros login` begins a new session, and `sudo meros init` on a server replaces the administrator's token",
                     Some(Audience::Master) => "the token is wrong, expired or removed, or the master lacks --access cluster; `meros login` begins a new session",
                     _ => "only masters take tokens: leave out --marathon and --batch",

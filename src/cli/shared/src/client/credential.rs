@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use meros_access::{Assertions, Audience, Subject, api_token};
 use meros_objects::DEFAULT_NAMESPACE;
 use meros_runtime::tls::identity::Identity;
+use meros_sdk::context::Context;
 
 use crate::failure::Failure;
 
@@ -21,6 +22,8 @@ pub(crate) const TOKEN_VARIABLE: &str = "MEROS_TOKEN";
 static CHOSEN: OnceLock<Option<Credential>> = OnceLock::new();
 /// The only namespace in which the chosen session had rights when it began.
 pub static SESSION_NAMESPACE: OnceLock<String> = OnceLock::new();
+/// That of this task's identity, if the chosen token is its. The agent renews that.
+pub static TASK_CONTEXT: OnceLock<Context> = OnceLock::new();
 
 pub enum Credential {
     /// `PRINCIPAL:SECRET`.
@@ -84,7 +87,9 @@ impl Credential {
             (Self::Password(pair), _) => Some(format!("Basic {}", STANDARD.encode(pair))),
             // Whoever has root on one agent must not learn tokens.
             (Self::Token(_), None | Some(Audience::Agent(_))) => None,
-            (Self::Token(token), _) => Some(format!("Bearer {token}")),
+            (Self::Token(token), _) => TASK_CONTEXT
+                .get()
+                .map_or_else(|| Some(format!("Bearer {token}")), Context::authorization),
             (Self::Key(assertions), _) => assertions.header(audience?, Subject::key_holder()),
         }
     }

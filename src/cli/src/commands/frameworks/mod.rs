@@ -1,5 +1,6 @@
 //! `meros framework`: the frameworks that the master knows.
 
+mod init;
 mod parts;
 
 use std::time::Duration;
@@ -37,6 +38,8 @@ pub(crate) enum Order {
         #[command(flatten)]
         listing: Listing,
     },
+    /// Write a new framework in Python or Rust, with a test and the files that deploy it
+    Init(init::Flags),
     /// List the executors of frameworks: their own programs, and those of pods
     Executors(parts::Flags),
     /// List the operations on resources, such as reservations, that aren't finished or acknowledged
@@ -72,6 +75,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Why { framework, role, listing } => {
             super::why::framework::run(&framework, role.as_deref(), &listing).await
         }
+        Order::Init(flags) => init::run(&flags),
         Order::Executors(flags) => parts::executors(flags).await,
         Order::Operations(flags) => parts::operations(flags).await,
         Order::List { quiet, listing } => list(quiet, listing).await,

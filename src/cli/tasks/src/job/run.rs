@@ -93,6 +93,9 @@ struct Settings {
     /// Give it a config, likewise
     #[arg(long, value_name = "NAME|source=NAME,target=PATH", value_parser = secrets::config)]
     config: Vec<Attachment>,
+    /// Give its tasks the token of this identity
+    #[arg(long, value_name = "NAME")]
+    task_identity: Option<String>,
     /// Store your login to the image's registry as a secret, with which agents pull it
     #[arg(long, requires = "image", requires = "name")]
     with_registry_auth: bool,
@@ -270,6 +273,9 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         "schedules": Vec::from_iter(schedule),
         "deleteAfterSeconds": is_temporary.then_some(KEPT.as_secs()),
     });
+    if let Some(name) = settings.task_identity {
+        job["labels"][meros_proto::labels::TASK_IDENTITY] = json!(name);
+    }
     // Earlier releases refuse the key, even with null.
     if let Some(class) = settings.priority_class {
         job["priorityClass"] = json!(class);

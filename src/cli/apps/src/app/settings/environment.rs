@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use meros_cli_shared::failure::Failure;
 use meros_draft::Draft;
+use meros_proto::labels::TASK_IDENTITY;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EnvironmentFlags {
@@ -16,6 +17,9 @@ pub(super) struct EnvironmentFlags {
     /// Set a label
     #[arg(short, long, visible_alias = "label-add", value_name = "NAME=VALUE")]
     label: Vec<String>,
+    /// Give its tasks the token of this identity; '' takes that back
+    #[arg(long, value_name = "NAME")]
+    task_identity: Option<String>,
 }
 
 impl EnvironmentFlags {
@@ -43,6 +47,13 @@ impl EnvironmentFlags {
         for text in &self.label {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
             set_entry(draft, "labels", name, value.to_owned(), &format!("--label {text}"))?;
+        }
+        if let Some(name) = self.task_identity.as_deref() {
+            draft.set_label(
+                TASK_IDENTITY,
+                Some(name).filter(|it| !it.is_empty()),
+                "--task-identity",
+            );
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use super::{Change, Flags, Found, Kind};
 
 /// Options that change a pod as a whole. Pods refuse those that aren't listed, so that none is silently ignored.
 const OF_POD: &str = "--container --rollback --dry-run --quiet --replicas --mode --env --env-file --env-rm \
-    --label --label-rm --constraint --constraint-rm --placement-pref --placement-pref-rm --replicas-max-per-node \
+    --label --label-rm --task-identity --constraint --constraint-rm --placement-pref --placement-pref-rm --replicas-max-per-node \
     --placement --affinity --anti-affinity --rebalance --priority-class --restart-delay --parallelism \
     --update-order --update-delay --update-monitor --update-deadline --update-max-failure-ratio \
     --update-failure-action --min-available --max-unavailable --rollback-parallelism --rollback-order \
