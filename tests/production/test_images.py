@@ -124,6 +124,16 @@ class WithMember(WithDatabase):
         """Returns both streams, which a failure shows too."""
         return self.laptop.run(f"cd {self.folder}; set -o pipefail; {{ {MEROS} {line}; }} 2>&1 | tee /dev/stderr")
 
+    def serve_base_image(self, name="busybox"):
+        storage = {"filesystem": {"rootdirectory": str(self.lan.folder / "registry")}}
+        settings = {"version": 0.1, "storage": storage, "http": {"addr": f"{CLIENT}:5000"}}
+        file = self.write("../registry.yml", json.dumps(settings))
+        registry = subprocess.Popen(["docker-registry", "serve", file], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.addCleanup(registry.wait)
+        self.addCleanup(registry.kill)
+        target = f"docker://{CLIENT}:5000/{name}"
+        eventually(self.laptop, f"skopeo copy --insecure-policy --dest-tls-verify=false docker-archive:{IMAGES}/{name}.tar {target}")
+
     def assert_member_is_refused(self, line, why):
         self.assertRegex(self.member(f"{line} || echo code $?"), f"(?s){why}.*code [12]")
 
@@ -297,16 +307,6 @@ class Deploy(WithMember):
             self.keep_what_services_write()
             self.pin_a_tag_of_another_registry()
             self.build_with_the_hosts_program()
-
-    def serve_base_image(self):
-        storage = {"filesystem": {"rootdirectory": str(self.lan.folder / "registry")}}
-        settings = {"version": 0.1, "storage": storage, "http": {"addr": f"{CLIENT}:5000"}}
-        file = self.write("../registry.yml", json.dumps(settings))
-        registry = subprocess.Popen(["docker-registry", "serve", file], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        self.addCleanup(registry.wait)
-        self.addCleanup(registry.kill)
-        target = f"docker://{CLIENT}:5000/busybox"
-        eventually(self.laptop, f"skopeo copy --insecure-policy --dest-tls-verify=false docker-archive:{IMAGES}/busybox.tar {target}")
 
     def page(self, name):
         request = urllib.request.Request(f"http://{self.one.address}/{name}", headers={"Host": "www.shop.test"})
