@@ -145,12 +145,18 @@ class Manual(unittest.TestCase):
         python, rust = (ROOT / "frameworks/examples" / file for file in ("squares.py", "src/bin/squares.rs"))
         programs = {"python": [sys.executable, str(python)], "rust": [str(Path(os.environ["MEROS"]).with_name("squares"))]}
         for language, source in (("python", python), ("rust", rust)):
-            self.assertEqual(len(blocks("frameworks.md", language)), 3)
-            for block in blocks("frameworks.md", language):
+            self.assertEqual(len(blocks("scheduler-api.md", language)), 3)
+            for block in blocks("scheduler-api.md", language):
                 self.assertIn(" ".join(block.split()), " ".join(source.read_text().split()))
             output = run(*programs[language], ADDRESSES["master"])
             self.assertEqual(set(re.findall(r"square-(\d) TASK_FINISHED", output)), set("123"))
         self.assertIn("9", meros("logs", "square-3").split())
+
+    def test_the_pool_is_short_and_shown_as_it_is(self) -> None:
+        for language, file, lines_max in (("python", "pool.py", 30), ("rust", "src/bin/pool.rs", 60)):
+            source = (ROOT / "frameworks/examples" / file).read_text()
+            self.assertLessEqual(len(source.splitlines()), lines_max)
+            self.assertIn(blocks("frameworks.md", language)[0], source)
 
     def test_alerts_and_dashboard_use_existing_metrics(self) -> None:
         meros("app", "run", "--name", "measured", "--monitor", "0s", "--cmd", "sleep 600")
