@@ -155,7 +155,7 @@ class Pools(WithIdentities):
             self.member("app remove pool")
             command = f"exec {MEROS.with_name('pool')}"
             app = {"id": "pool", "cmd": command, "cpus": 0.1, "mem": 128, "labels": {"MEROS_TASK_IDENTITY": "pool"}}
-            self.member(f"apply {self.write('pool.json', json.dumps(app | {'networks': [{'mode': 'container', 'name': 'default'}]}))}")
+            self.member(f"apply -f {self.write('pool.json', json.dumps(app | {'networks': [{'mode': 'container', 'name': 'default'}]}))}")
             self.crash_and_fail_over(workers, "debug/pool")
             self.member("exec queue -- redis-cli del jobs")
             wait_for("no workers", lambda: not self.workers())
