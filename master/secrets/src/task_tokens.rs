@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use meros_access::{Refusal, Subject, TaskToken, WRONG_CREDENTIALS, api_token};
+use meros_access::{Refusal, Subject, TaskToken, api_token};
 use meros_master_term::objects::Objects;
 use meros_objects::Key;
 use meros_objects::kinds::identity::{TaskIdentity, epoch_of};
@@ -22,6 +22,8 @@ use tokio::time::{sleep, timeout};
 const LIFETIME: Duration = Duration::from_secs(120);
 /// Each interruption is compared with all requests in progress, so they are collected for this time.
 const INTERRUPTION_PAUSE: Duration = Duration::from_millis(250);
+const NO_IDENTITY: &str =
+    "The token belongs to no identity. If its own was removed, restart its task";
 
 pub struct TaskTokens {
     objects: Objects,
@@ -77,7 +79,7 @@ impl TaskTokens {
     /// # Errors
     /// It isn't valid any more, or never was.
     pub fn holder(&self, token: &str, claims: TaskToken<'_>) -> Result<Subject, Refusal> {
-        let wrong = || Refusal::unauthenticated(WRONG_CREDENTIALS);
+        let wrong = || Refusal::unauthenticated(NO_IDENTITY);
         let key = claims.identity_key();
         let identity = self.objects.read(|it| it.table.get(&key).cloned()).ok_or_else(wrong)?;
         let TaskIdentity { policies } = identity.spec().ok_or_else(wrong)?;

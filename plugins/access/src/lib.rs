@@ -41,7 +41,7 @@ pub use firewall::disabled_endpoints;
 pub use flags::{Access, GuardFlags};
 pub use guard::{Guard, GuardError};
 pub use random::random;
-pub use refusal::{Refusal, WRONG_CREDENTIALS};
+pub use refusal::Refusal;
 pub use rights::{RIGHTS, not_authorized, right};
 pub use subject::Subject;
 pub use task_token::TaskToken;

@@ -5,7 +5,7 @@ use meros_proto::error_code::ErrorCode;
 
 use crate::failures;
 
-pub const WRONG_CREDENTIALS: &str = "Missing or wrong credentials";
+pub(crate) const WRONG_CREDENTIALS: &str = "Missing or wrong credentials";
 pub(crate) const CLOCKS_DIFFER: &str = "The assertion has expired, or the hosts' clocks differ";
 
 /// Why a request has no caller.

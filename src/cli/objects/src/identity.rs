@@ -22,6 +22,15 @@ pub enum Order {
         #[command(flatten)]
         quiet: Quiet,
     },
+    /// Show an identity
+    Show {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        scope: Scope,
+        #[command(flatten)]
+        listing: Listing,
+    },
     /// Create an identity. Every deployer and framework of its namespace can give it to tasks
     Create(Definition),
     /// Replace the policies of an identity, also for its running tasks
@@ -67,6 +76,9 @@ pub async fn run(order: Order) -> Result<(), Failure> {
         Order::List { scope, listing, quiet } => {
             let none = "no identities; add one with `meros identity create NAME --policy POLICY`";
             identities(&listing.cluster, scope).list(listing.format, quiet, none).await
+        }
+        Order::Show { name, scope, listing } => {
+            identities(&listing.cluster, scope).show(&name, listing.format).await
         }
         Order::Create(Definition { name, policies, scope, cluster }) => {
             let spec = json!(TaskIdentity { policies });

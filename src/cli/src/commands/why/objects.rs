@@ -11,7 +11,6 @@ use meros_cli_shared::output::numbers::age_of;
 use meros_draft::json::{items, text};
 use meros_namespaces::Namespace;
 use meros_objects::kinds::alert_receiver::{ClusterReceiver, Receiver};
-use meros_objects::kinds::identity::TaskIdentity;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::network_rule::NetworkRule;
@@ -24,13 +23,12 @@ use meros_runtime::clock::Clock;
 use meros_secrets::Reference;
 use serde_json::{Value, json};
 
-const KINDS: [Kind; 11] = [
+const KINDS: [Kind; 10] = [
     Namespace::KIND,
     Secret::KIND,
     Config::KIND,
     Volume::KIND,
     Token::KIND,
-    TaskIdentity::KIND,
     Network::KIND,
     NetworkRule::KIND,
     NetworkPool::KIND,
