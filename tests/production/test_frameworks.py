@@ -26,6 +26,30 @@ client.put_app("made", {"cmd": "exec sleep 9999", "cpus": 0.1, "mem": 32, "conta
 print(client.wait_for_app("made")["tasksRunning"], "runs")
 client.remove_app("made")
 """
+INTERRUPTED = """
+import meros
+
+framework = meros.Framework("farm", durable=False)
+framework.run_once("step", "a", meros.Task('trap "exit 0" TERM; id -u; sleep 999 & wait', image="busybox", user="1234"))
+
+
+@framework.on_change
+def report(change):
+    if change.state == "running":
+        framework.call_later(0, lambda: cancel(change.task_id))
+    if change.has_ended:
+        print(change.state, "as", meros.Client().logs(change.task_id).strip())
+        framework.finish()
+
+
+def cancel(task_id):
+    if meros.Client().logs(task_id):
+        return framework.cancel("step", "a")
+    framework.call_later(0.2, lambda: cancel(task_id))
+
+
+framework.run()
+"""
 
 
 class WithIdentities(WithMember):
@@ -67,6 +91,9 @@ class Identities(WithIdentities):
             program = self.python_program("client", USES_CLIENT)
             output = self.member(f"job run --task-identity ci {program} --image patroni -- python3 /client.pyz")
             self.assertIn("succeeded planted\n1 runs", output)
+            self.member("identity create farm --policy framework")
+            program = self.python_program("farm", INTERRUPTED)
+            self.assertIn("killed as 1234", self.member(f"job run --task-identity farm {program} --image patroni -- python3 /farm.pyz"))
             self.check_rights_and_end()
             self.check_command_line()
 

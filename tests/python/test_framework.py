@@ -9,10 +9,10 @@ import time
 import unittest
 from collections import Counter
 from importlib.metadata import version
-from os import environ
+from os import environ, geteuid
 from pathlib import Path
 
-from meros import Check, Framework, Task
+from meros import Check, Context, Framework, Task
 from meros.testing import Cluster, wait_for
 
 SLEEP = "exec sleep 999"
@@ -97,6 +97,14 @@ class Placement(WithCluster):
         framework.call_soon(lambda: framework.want("sick", Task(SLEEP, mem=32, check=check)))
         wait_for("a replacement", lambda: len(self.ends("sick")) >= 2)
 
+    @unittest.skipUnless(geteuid() == 0, "needs root")
+    def test_tasks_go_to_their_volume(self):
+        framework, user = self.start(), Task("echo >>data/runs", mem=32, volumes={"data": "cache"})
+        for number in range(1, 9):
+            framework.call_soon(lambda number=number: framework.run_once("user", str(number), user))
+            wait_for("its end", lambda number=number: len(self.ends("user")) == number)
+            self.assertEqual(self.ends("user")[-1].state, "finished")
+
     def test_an_end_comes_again_if_the_listener_fails(self):
         framework, attempts = self.start(), queue.Queue()
 
@@ -130,6 +138,24 @@ class Processes(WithCluster):
         second.child.terminate()
         self.assertEqual(second.child.wait(60), 0)
         self.assertEqual(len(self.cluster.running("sleeper")), 1)
+
+    def test_a_leader_whose_handler_hangs_is_replaced(self):
+        hang = "import time; framework.hang_after = 1; framework.on_change(lambda _: time.sleep(999))\nframework.run()"
+        self.cluster.start(sys.executable, "-c", KEEPS_ONE.replace("framework.run()", hang))
+        wait_for("its launch", lambda: "sleeper" in self.cluster.meros("task", "list"))
+        second = self.cluster.start(sys.executable, "-c", KEEPS_ONE)
+        wait_for("the second process to lead", lambda: " running" in second.output())
+
+
+class Arguments(unittest.TestCase):
+    def test_what_masters_would_not_parse_is_refused_by_name(self):
+        wrong = {"command": ["sleep", 5], "user": 1000, "stop_grace": "5s", "check": "true", "cpus": "1", "mem": None, "env": ["A=b"]}
+        wrong |= {"networks": "back", "labels": {"a": "\udc80"}, "disk": float("nan")}
+        for name, value in wrong.items():
+            with self.assertRaisesRegex(TypeError, f"^{name} must be"):
+                Task(**{"command": "true", name: value})
+        with self.assertRaisesRegex(TypeError, "must be a Task"):
+            Framework("test", Context()).want("a", "true")
 
 
 class Project(unittest.TestCase):

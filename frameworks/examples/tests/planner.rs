@@ -1,6 +1,7 @@
 //! The SDK's level without offers, on a real master and real agents.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,7 @@ impl Planner for Obedient {
     }
 
     async fn changed(&mut self, _: &mut Plan, change: Change<'_>) -> HandlerResult {
-        let end = (change.group.to_owned(), change.key.map(str::to_owned), change.status.state());
+        let end = (change.group.to_owned(), change.key.map(str::to_owned), change.state);
         self.1.lock().expect("no holder panics").extend(change.has_ended.then_some(end));
         Ok(())
     }
@@ -134,4 +135,19 @@ fn more_tasks_than_fit_run_once_each_and_failures_back_off() {
     running.want("sick", Task::command("exec sleep 999").check(check), 1);
     running.wait_for_ends("sick", 3);
     assert!(began.elapsed() > Duration::from_secs(1 + 2));
+}
+
+#[test]
+fn tasks_go_to_their_volume() {
+    if !std::fs::metadata("/proc/self").is_ok_and(|it| it.uid() == 0) {
+        return println!("skipped: needs root");
+    }
+    let running = Running::start();
+    let user = Task::command("echo >>data/runs").mem(32.0).volume("data", "cache");
+    for number in 1..=8 {
+        let user = user.clone();
+        running.order(move |plan| plan.run_once("user", &number.to_string(), &user).unwrap());
+        let ends = running.wait_for_ends("user", number);
+        assert_eq!(ends.last().map(|it| it.1), Some(TaskState::TaskFinished), "{number}");
+    }
 }

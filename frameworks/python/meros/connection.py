@@ -104,7 +104,7 @@ class Connection:
 
     def _ask(self, method: str, path: str, body: Json, repeat: bool, deadline: float, timeout: float, keep: bool) -> Answer:
         content = None if body is None else json.dumps(body).encode()
-        ceiling = 0.02
+        ceiling, why = 0.02, ""
         while True:
             master, is_sent = self._current, False
             following = None
@@ -115,7 +115,9 @@ class Connection:
                 status = answer.response.status
                 if status < 300:
                     return answer
-                why = answer.response.read().decode(errors="replace").strip()
+                text = answer.response.read().decode(errors="replace").strip()
+                # After many refusals a master no longer gives their reason.
+                why = why if status == 429 and why else text
                 if not keep:
                     answer.close()
                 if status == 307:
@@ -136,8 +138,7 @@ class Connection:
             ceiling = min(ceiling * 2, 1)
 
     def _is_passing(self, status: int, repeat: bool) -> bool:
-        # A task's token expires while no master leads, and is renewed soon after.
-        return (status == 401 and self.context.task_file is not None) or status == 429 or (repeat and status in (502, 503, 504))
+        return (status == 401 and self.context.awaits_renewal()) or status == 429 or (repeat and status in (502, 503, 504))
 
     def _after(self, master: str) -> str:
         masters = list(dict.fromkeys(self.context.urls() + self._discovered))

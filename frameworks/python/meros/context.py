@@ -16,6 +16,7 @@ Json = Any
 
 DEFAULT_NAMESPACE = "default"
 _PORT = 5050
+_CLOCKS_DIFFER_BY = 30
 
 
 @dataclass
@@ -87,6 +88,11 @@ class Context:
         if self.token:
             return f"Bearer {self.token}"
         return self.password and f"Basic {base64.b64encode(self.password.encode()).decode()}"
+
+    def awaits_renewal(self) -> bool:
+        """Whether its task's token may have expired, as it does while no master leads."""
+        expiry = re.search(r"\.(\d+)\.[^.]*$", self.token or "") if self.task_file else None
+        return expiry is not None and int(expiry[1]) < time.time() + _CLOCKS_DIFFER_BY
 
     def urls(self) -> list[str]:
         """Each as `SCHEME://HOST:PORT`. Unless an address says `http://`, a token leaves this host only through TLS."""

@@ -24,6 +24,8 @@ class Leadership:
     """
 
     def __init__(self, store: Store, office: str = "leader", seconds: float = 10, on_loss: Callable[[], None] | None = None) -> None:
+        self.is_working: Callable[[], bool] = lambda: True
+        """Asked before each renewal. If it says no, the lease is lost."""
         self.token, began = _campaign(store, office, seconds)
         self.store = store.under(self.token)
         self.lost = threading.Event()
@@ -40,6 +42,8 @@ class Leadership:
         while not self._resigned.wait(seconds / 3):
             now = time.monotonic()
             try:
+                if not self.is_working():
+                    raise MerosError("this process hangs")
                 self.store.keep_alive(self.token, patience=max(renewed + seconds - now, 1))
                 renewed = now
             except (MerosError, OSError, ValueError) as error:
@@ -53,9 +57,12 @@ class Leadership:
 
 def _campaign(store: Store, office: str, seconds: float) -> tuple[int, float]:
     """The lease, and a time before its beginning."""
+    announced = None
     while True:
         if leader := store.get(office):
-            _log.info("%s leads", leader.value.decode(errors="replace"))
+            if leader != announced:
+                _log.info("waiting while another process leads: %s", leader.value.decode(errors="replace"))
+            announced = leader
             store.wait_for_change(leader, seconds)
             continue
         began = time.monotonic()

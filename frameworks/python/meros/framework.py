@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from .constraints import Constraint, fields_of
 from .context import DEFAULT_NAMESPACE, Context, Json
 from .group import Group, Member
+from .homes import Homes
 from .offer import Offer
 from .scheduler import ENDED, Scheduler
 from .task import BRIDGE, HOST, Task
@@ -30,13 +31,16 @@ _KEY = "[A-Za-z0-9_-]{1,128}", "1 to 128 letters, digits, - and _"
 
 @dataclass(frozen=True)
 class Change:
-    """A task has a new state or health. After a restart or a failover, the same change may come again."""
+    """A task has a new state or health. After a restart or a failover, the same change may come again.
+
+    `state` is Mesos's, as in `starting`, `running`, `killing` and `unreachable`. Only `finished` is a success. The other
+    ends are `failed`, `killed`, `error` for a refused task, `dropped`, `gone`, `gone_by_operator`, `lost` and `unknown`.
+    """
 
     group: str
     key: str | None
     task_id: str
     state: str
-    """Such as `running`, `finished`, `failed`, `killed` or `unreachable`."""
     has_ended: bool
     message: str
     status: Json
@@ -45,6 +49,7 @@ class Change:
 
 @dataclass
 class _Agent:
+    id: str
     fields: dict[str, str]
     runtimes: list[str]
 
@@ -71,12 +76,13 @@ class Framework(Scheduler):
         self._changed: set[str] = set()
         self._waiting_groups: dict[str, Group] = {}
         self._should_revive = False
+        self._homes = Homes(self.context)
 
     def want(self, group: str, task: Task, count: int = 1) -> None:
         """Keeps `count` tasks with the name `group`, and replaces those that end. Another `task` applies only to new ones."""
         if not isinstance(count, int) or count < 0:
             raise ValueError(f"the count of {group} is {count!r}, but must be a whole number from 0")
-        found = self._group(_checked(group, *_GROUP_NAME))
+        found = self._group_for(group, task)
         if (task, count) != (found.task, found.wanted):
             self._should_revive |= task != found.task or count > found.wanted
             found.delay = found.delay if task == found.task else 0
@@ -84,7 +90,7 @@ class Framework(Scheduler):
 
     def run_once(self, group: str, key: str, task: Task) -> None:
         """Queues a task that isn't replaced, unless one with this key waits or runs. The queue isn't stored."""
-        found = self._group(_checked(group, *_GROUP_NAME))
+        found = self._group_for(group, task)
         if _checked(key, *_KEY) not in found.by_key:
             self._should_revive |= not found.queue
             found.queue.setdefault(key, task)
@@ -123,7 +129,7 @@ class Framework(Scheduler):
         for agent in agents["agents"]:
             self._agents.pop(agent["id"], None)
             if agent["agent_info"]:
-                self._agents[agent["id"]] = _Agent(fields_of(agent["agent_info"]), agent["runtimes"])
+                self._agents[agent["id"]] = _Agent(agent["id"], fields_of(agent["agent_info"]), agent["runtimes"])
         self._changed.update(self._waiting_groups)
         self._should_revive = True
 
@@ -141,11 +147,15 @@ class Framework(Scheduler):
         task_id, state = status["task_id"]["value"], status["state"]
         group = self._group_of(task_id)
         before = group.members[task_id]
+        if state == "TASK_FINISHED" and (before.is_killed or before.state == "TASK_KILLING"):
+            # A container that exits with 0 at SIGTERM hasn't done its work.
+            state = "TASK_KILLED"
         member = replace(before, state=state, is_healthy=status.get("healthy", before.is_healthy))
         if member == before:
             return
         if state in ENDED:
             group.remove(task_id)
+            self._homes.forget()
         else:
             group.put(task_id, member)
         self._should_revive |= state in ENDED or not member.counts
@@ -183,6 +193,11 @@ class Framework(Scheduler):
         self._changed.add(name)
         return self._groups.get(name) or self._groups.setdefault(name, Group(name))
 
+    def _group_for(self, name: str, task: Task) -> Group:
+        if not isinstance(task, Task):
+            raise TypeError(f"the task of {name} must be a Task, but is {task!r:.80}")
+        return self._group(_checked(name, *_GROUP_NAME))
+
     def _group_of(self, task_id: str) -> Group:
         """Adds the task to its group if another process has launched it."""
         name, *rest = task_id.split(".")
@@ -212,7 +227,9 @@ class Framework(Scheduler):
                 if (agent := self._agents.get(agent_id)) and constraint.field in agent.fields:
                     others[agent.fields[constraint.field]] += count
             constraints.append((constraint, others))
-        return lambda agent: agent.can_run(task) and all(it.allows(agent.fields, others) for it, others in constraints)
+        # Until a new volume has an agent, its first task's is that.
+        homes = {self._homes.of(name) or next(iter(group.on_agents), None) for name in task.volumes.values()} - {None}
+        return lambda agent: homes <= {agent.id} and agent.can_run(task) and all(it.allows(agent.fields, rest) for it, rest in constraints)
 
     def _back_off(self, group: Group, member: Member) -> None:
         now = time.monotonic()

@@ -78,11 +78,11 @@ class Group:
                 del self.on_agents[member.agent_id]
 
     def surplus(self) -> list[str]:
-        """Those that don't run yet first, then the youngest."""
+        """Those that don't run first, then the youngest. One of an earlier process may have ended, until its state is known."""
         if self.task is None or self.kept <= self.wanted:
             return []
-        kept = [it for it, member in self.members.items() if member.key is None and member.counts]
-        kept.sort(key=lambda it: (self.members[it].state != "TASK_RUNNING", self.members[it].launched))
+        kept = [it for it, member in self.members.items() if member.key is None and member.counts and (member.state or member.task)]
+        kept.sort(key=lambda it: ({"TASK_RUNNING": 0, "TASK_KILLING": 2}.get(self.members[it].state or "", 1), self.members[it].launched))
         return kept[self.wanted :]
 
     def note_end(self, member: Member, now: float) -> None:

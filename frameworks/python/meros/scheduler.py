@@ -12,6 +12,7 @@ import getpass
 import heapq
 import itertools
 import logging
+import math
 import queue
 import signal
 import threading
@@ -49,6 +50,9 @@ class Scheduler:
         self.role = role or ("*" if self.context.namespace == DEFAULT_NAMESPACE else self.context.namespace)
         self.tasks: dict[str, str] = {}
         """The agent of each task that hasn't ended."""
+        self.hang_after = 60.0
+        """If the handlers of one round take so many seconds, another process may lead."""
+        self._busy_since = math.inf
         self._leadership: Leadership | None = None
         # The masters send a task's next update only after an acknowledgement, and an agent's next offer after an answer.
         self._inbox: queue.SimpleQueue[Action] = queue.SimpleQueue()
@@ -163,6 +167,7 @@ class Scheduler:
             info = self._info()
             if self._is_durable:
                 self._leadership = Leadership(Store(self.name, self.context), on_loss=lambda: self._inbox.put(self._lose))
+                self._leadership.is_working = lambda: time.monotonic() - self._busy_since < self.hang_after
                 stack.callback(self._leadership.resign)
                 self.tasks = {row.key.removeprefix("task/"): row.value.decode() for row in self.store.list("task/")}
                 if known := self.store.get("framework/id"):
@@ -212,8 +217,12 @@ class Scheduler:
         self._flush()
 
     def _waiting(self) -> Iterator[Action]:
+        # The next timer ends the wait.
+        self._busy_since = max(self._timers[0][0], time.monotonic())
         with contextlib.suppress(queue.Empty):
-            yield self._inbox.get(timeout=max(self._timers[0][0] - time.monotonic(), 0))
+            first = self._inbox.get(timeout=max(self._busy_since - time.monotonic(), 0))
+            self._busy_since = time.monotonic()
+            yield first
             for _ in range(_EVENTS_IN_ROUND_MAX):
                 yield self._inbox.get_nowait()
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from .constraints import Constraint
@@ -25,6 +24,9 @@ class Check:
     failures: int = 3
 
     def __post_init__(self) -> None:
+        _check_types(self, _is_text, "a text", "command", "path")
+        _check_types(self, _is_amount, "a number from 0", "interval", "timeout", "grace")
+        _check_types(self, lambda it: type(it) is int and 0 < it < 65_536, "a whole number from 1 to 65535", "port", "failures")
         if (self.command is None) == (self.port is None):
             raise ValueError("a check has either a command or a port")
 
@@ -65,16 +67,17 @@ class Task:
     """The seconds from SIGTERM to SIGKILL."""
 
     def __post_init__(self) -> None:
+        # The masters would refuse the whole call that launches it, with all other tasks.
+        _check_types(self, _is_text, "a text", "image", "identity", "priority_class", "user")
+        _check_types(self, lambda it: _is_text(it) or _are_texts(it), "a text or a list of texts", "command")
+        _check_types(self, _are_texts, "a list of texts", "networks", "constraints")
+        _check_types(self, _maps_texts, "a dict of texts", "env", "secrets", "volumes", "labels")
+        _check_types(self, _is_amount, "a number from 0", "cpus", "mem", "disk", "stop_grace")
+        _check_types(self, lambda it: isinstance(it, Check), "a Check", "check")
         if not self.command and not self.image:
             raise ValueError("a task needs a command or an image")
-        if not (0.001 <= self.cpus < math.inf and 1 <= self.mem < math.inf and 0 <= self.disk < math.inf):
-            raise ValueError("a task needs at least 0.001 cpus and 1 MiB of mem, and its disk can't be negative")
-        for name in ("networks", "constraints"):
-            if isinstance(getattr(self, name), str):
-                raise TypeError(f"{name} is a list of texts")
-        for name in ("env", "secrets", "volumes", "labels"):
-            if not all(isinstance(it, str) for pair in getattr(self, name).items() for it in pair):
-                raise TypeError(f"the keys and values of {name} are texts")
+        if self.cpus < 0.001 or self.mem < 1:
+            raise ValueError("a task needs at least 0.001 cpus and 1 MiB of mem")
         if len(self.networks) > 1 and {BRIDGE, HOST} & set(self.networks):
             raise ValueError("a task on the network of the host or its bridge can have no other")
         for constraint in self.constraints:
@@ -111,7 +114,7 @@ class Task:
         variables += [{"name": name, "type": "SECRET", "secret": _secret(it)} for name, it in self.secrets.items() if "/" not in name]
         if variables:
             command["environment"] = {"variables": variables}
-        if self.user:
+        if self.user and not self.image:
             command["user"] = self.user
         return command
 
@@ -124,7 +127,8 @@ class Task:
         of_cluster = {"labels": [{"key": "MEROS_CLUSTER_NETWORK", "value": "true"}]}
         infos = [{"name": name, "labels": of_cluster} for name in networks if mode == "USER"]
         if self.image:
-            return {"type": "DOCKER", "docker": {"image": self.image, "network": mode}, "volumes": volumes, "network_infos": infos}
+            docker = {"image": self.image, "network": mode, "parameters": [{"key": "user", "value": self.user}] if self.user else []}
+            return {"type": "DOCKER", "docker": docker, "volumes": volumes, "network_infos": infos}
         if mode == "BRIDGE":
             infos = [{"name": "mesos-bridge"}]
         return {"type": "MESOS", "volumes": volumes, "network_infos": infos} if volumes or infos else None
@@ -136,3 +140,27 @@ def _secret(name: str) -> Json:
 
 def _volume(path: str, mode: str, source: Json) -> Json:
     return {"container_path": path, "mode": mode, "source": source}
+
+
+def _check_types(owner: Task | Check, is_right: Callable[[Json], bool], expected: str, *names: str) -> None:
+    for name in names:
+        value, is_optional = getattr(owner, name), getattr(type(owner), name, "") is None
+        if not (is_right(value) or (value is None and is_optional)):
+            raise TypeError(f"{name} must be {expected}, but is {value!r:.80}")
+
+
+def _is_text(value: object) -> bool:
+    """Half of a surrogate pair, as in an undecodable file name, has no UTF-8."""
+    return isinstance(value, str) and value.encode(errors="replace").decode() == value
+
+
+def _are_texts(value: object) -> bool:
+    return isinstance(value, list | tuple) and all(map(_is_text, value))
+
+
+def _maps_texts(value: object) -> bool:
+    return isinstance(value, Mapping) and _are_texts([*value, *value.values()])
+
+
+def _is_amount(value: object) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < 1e9

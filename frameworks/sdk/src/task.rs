@@ -32,6 +32,7 @@ pub struct Task {
     /// All but what depends on its place.
     info: v1::TaskInfo,
     image: Option<String>,
+    user_in_image: Option<String>,
     volumes: Vec<v1::Volume>,
     networks: Vec<String>,
     cpus: f64,
@@ -58,8 +59,18 @@ impl Task {
     fn new(image: Option<String>) -> Self {
         let command = Some(v1::CommandInfo { shell: Some(false), ..Default::default() });
         let info = v1::TaskInfo { command, ..Default::default() };
-        let (volumes, networks, constraints) = Default::default();
-        Self { info, image, volumes, networks, cpus: 0.1, mem: 128.0, disk: 0.0, constraints }
+        let (user_in_image, volumes, networks, constraints) = Default::default();
+        Self {
+            info,
+            image,
+            user_in_image,
+            volumes,
+            networks,
+            cpus: 0.1,
+            mem: 128.0,
+            disk: 0.0,
+            constraints,
+        }
     }
 
     /// Runs this line with the shell.
@@ -190,10 +201,12 @@ impl Task {
         self
     }
 
-    /// Runs as this user instead of the framework's.
+    /// Runs as this user instead of the image's or the framework's.
     #[must_use]
     pub fn user(mut self, name: &str) -> Self {
-        self.info.command.get_or_insert_default().user = Some(name.to_owned());
+        let of_host = &mut self.info.command.get_or_insert_default().user;
+        *if self.image.is_some() { &mut self.user_in_image } else { of_host } =
+            Some(name.to_owned());
         self
     }
 
@@ -239,6 +252,13 @@ impl Task {
         labels.find(|it| it.key() == PRIORITY_CLASS).map_or("", |it| it.value())
     }
 
+    /// The names of its volumes of the cluster.
+    pub(crate) fn volume_names(&self) -> impl Iterator<Item = &str> {
+        self.volumes
+            .iter()
+            .filter_map(|it| Some(it.source.as_ref()?.docker_volume.as_ref()?.name()))
+    }
+
     /// `default_network` is for an image that names none.
     pub(crate) fn container(&self, default_network: &str) -> Option<v1::ContainerInfo> {
         let mut info = v1::ContainerInfo { volumes: self.volumes.clone(), ..Default::default() };
@@ -257,7 +277,12 @@ impl Task {
         if let Some(image) = self.image.clone() {
             let (image, network) = (Some(image), Some(network.into()));
             info.set_type(Type::Docker);
-            info.docker = Some(DockerInfo { image, network, ..Default::default() });
+            let user = |name: &String| v1::Parameter {
+                key: Some("user".to_owned()),
+                value: Some(name.clone()),
+            };
+            let parameters = self.user_in_image.iter().map(user).collect();
+            info.docker = Some(DockerInfo { image, network, parameters, ..Default::default() });
             return Some(info);
         }
         if network == docker_info::Network::Bridge {
@@ -275,6 +300,7 @@ impl PartialEq for Task {
         (&self.info, &self.image, &self.volumes, &self.networks)
             == (&other.info, &other.image, &other.volumes, &other.networks)
             && (self.cpus, self.mem, self.disk) == (other.cpus, other.mem, other.disk)
+            && self.user_in_image == other.user_in_image
             && texts(self) == texts(other)
     }
 }

@@ -24,8 +24,7 @@ impl Planner for Pool {
     }
 
     async fn changed(&mut self, _: &mut Plan, change: Change<'_>) -> HandlerResult {
-        let status = change.status;
-        println!("{} {} {}", change.task, status.state().as_str_name(), status.message());
+        println!("{} {} {}", change.task, change.state.as_str_name(), change.status.message());
         Ok(())
     }
 }

@@ -8,6 +8,7 @@ use meros_proto::wire::{self, Encoding};
 use meros_proto::{extension, v1};
 
 use super::group::Group;
+use super::homes::Homes;
 use crate::matching::Site;
 use crate::task::{BRIDGE, DEFAULT_NETWORK, HOST, Task};
 
@@ -16,6 +17,7 @@ pub(super) struct Agents {
     all: BTreeMap<AgentId, Agent>,
     /// For images on agents without the cluster's networks.
     other_network: &'static str,
+    pub(super) homes: Homes,
 }
 
 #[derive(Debug)]
@@ -27,8 +29,12 @@ struct Agent {
 
 impl Agents {
     /// A namespace's tasks may not use the host's network.
-    pub(super) fn new(is_in_namespace: bool) -> Self {
-        Self { all: BTreeMap::new(), other_network: if is_in_namespace { BRIDGE } else { HOST } }
+    pub(super) fn new(is_in_namespace: bool, homes: Homes) -> Self {
+        Self {
+            all: BTreeMap::new(),
+            other_network: if is_in_namespace { BRIDGE } else { HOST },
+            homes,
+        }
     }
 
     pub(super) fn apply(&mut self, event: extension::Agents) {
@@ -69,11 +75,16 @@ impl Agents {
             let others = group.members.values().filter(|it| it.counts());
             placed.extend(others.filter_map(|it| Some(self.all.get(&it.agent)?.site.clone())));
         }
+        // Until a new volume has an agent, its first task's is that.
+        let first = || group.members.values().find(|it| it.counts()).map(|it| &it.agent);
+        let homes = task.volume_names().filter_map(|name| self.homes.of(name).or_else(first));
+        let homes = Vec::from_iter(homes.cloned());
         move |id| {
             let Some(agent) = self.all.get(id) else { return false };
             let needs = RuntimeNeeds::of(self.container(id, task).as_ref(), []);
             let can_run = |it: &Runtimes| needs.refusal(it).is_none() && needs.outage(it).is_none();
-            agent.runtimes.as_ref().is_none_or(can_run)
+            homes.iter().all(|home| home == id)
+                && agent.runtimes.as_ref().is_none_or(can_run)
                 && task.constraints.iter().all(|it| it.allows(&agent.site, &placed))
         }
     }

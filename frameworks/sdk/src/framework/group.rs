@@ -126,16 +126,23 @@ impl Group {
         Some(member)
     }
 
-    /// Those that don't run yet first, then the youngest.
+    /// Those that don't run first, then the youngest. One of an earlier process may have ended, until its state is known.
     pub(super) fn surplus(&self) -> Vec<TaskId> {
         if self.shape.is_none() || self.kept <= self.wanted {
             return Vec::new();
         }
-        let mut kept = Vec::from_iter(self.members.iter().filter(|(_, it)| it.is_kept()));
+        let is_known = |it: &Member| it.state.is_some() || it.launch.is_some();
+        let mut kept =
+            Vec::from_iter(self.members.iter().filter(|(_, it)| it.is_kept() && is_known(it)));
         kept.sort_by_key(|(_, it)| {
-            (it.state != Some(TaskState::TaskRunning), it.launch.as_ref().map(|it| it.0))
+            let has = |state| it.state == Some(state);
+            (
+                has(TaskState::TaskKilling),
+                !has(TaskState::TaskRunning),
+                it.launch.as_ref().map(|it| it.0),
+            )
         });
-        kept[self.wanted..].iter().map(|(id, _)| (*id).clone()).collect()
+        kept.into_iter().skip(self.wanted).map(|(id, _)| id.clone()).collect()
     }
 
     /// A kept task has ended unasked. Those that were launched together double the delay once.
@@ -193,5 +200,10 @@ mod tests {
         assert_eq!(group.surplus(), ["new", "slow"].map(|it| TaskId::parse(it).unwrap()));
         group.want(shape(), 4);
         assert_eq!(group.waiting(), 1);
+
+        let unknown = Member::new(AgentId::parse("a").unwrap(), None);
+        group.put(TaskId::parse("inherited").unwrap(), unknown);
+        group.want(shape(), 3);
+        assert!(group.surplus().is_empty());
     }
 }

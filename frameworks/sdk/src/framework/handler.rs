@@ -14,8 +14,10 @@ use tracing::warn;
 
 use super::agents::Agents;
 use super::group::{Group, Member, Shape};
+use super::homes::Homes;
 use super::plan::{Plan, names_in, new_id};
 use super::{Change, Planner};
+use crate::authorization::Authorization;
 use crate::demand::Demand;
 use crate::offers::Offer;
 use crate::scheduler::{Cluster, Handler, HandlerResult, Waker};
@@ -23,6 +25,8 @@ use crate::scheduler::{Cluster, Handler, HandlerResult, Waker};
 pub(super) const REVIVE_INTERVAL: Duration = Duration::from_millis(100);
 /// Most tasks get an ordinary offer within this time, and need no hold.
 const DEMAND_AFTER: Duration = Duration::from_secs(1);
+/// A planner that hangs would keep the leadership for ever.
+const PLANNER_TIMEOUT: Duration = Duration::from_secs(60);
 const KILL_INTERVAL: Duration = Duration::from_secs(5);
 /// Keeps a call below the masters' limit.
 const TASKS_IN_OFFER_MAX: usize = 256;
@@ -48,11 +52,16 @@ enum Timer {
 }
 
 impl<'a, P: Planner> Planned<'a, P> {
-    pub(super) fn new(planner: &'a mut P, role: String, outside: Waker) -> Self {
+    pub(super) fn new(
+        planner: &'a mut P,
+        role: String,
+        outside: Waker,
+        caller: Authorization,
+    ) -> Self {
         Self {
             planner,
             plan: Plan::default(),
-            agents: Agents::new(role != "*"),
+            agents: Agents::new(role != "*", Homes::new(caller, &role)),
             role,
             outside,
             has_started: false,
@@ -151,6 +160,16 @@ impl<'a, P: Planner> Planned<'a, P> {
         Some(info)
     }
 
+    async fn find_volumes(&mut self, cluster: &Cluster) {
+        let Some(link) = cluster.calls().link() else { return };
+        for (_, shape) in self.waiting.keys().filter_map(|name| self.plan.groups.get(name)?.next())
+        {
+            for volume in shape.task.volume_names() {
+                self.agents.homes.refresh(&link.master, volume).await;
+            }
+        }
+    }
+
     /// The task has never reached its agent.
     fn take_back(&mut self, id: &TaskId) {
         let group = self.plan.group(names_in(id).0);
@@ -166,7 +185,13 @@ impl<'a, P: Planner> Planned<'a, P> {
         before: Member,
         status: &v1::TaskStatus,
     ) -> HandlerResult {
-        let (state, (name, key)) = (status.state(), names_in(id));
+        let (name, key) = names_in(id);
+        let was_killed = before.is_killed || before.state == Some(TaskState::TaskKilling);
+        let state = match status.state() {
+            // A container that exits with 0 at SIGTERM hasn't done its work.
+            TaskState::TaskFinished if was_killed => TaskState::TaskKilled,
+            state => state,
+        };
         let is_healthy = status.healthy.or(before.is_healthy);
         if (Some(state), is_healthy) == (before.state, before.is_healthy) {
             return Ok(());
@@ -178,12 +203,14 @@ impl<'a, P: Planner> Planned<'a, P> {
         let member = Member { state: Some(state), is_healthy, ..before.clone() };
         let has_ended = is_terminal(state) || state == TaskState::TaskUnknown;
         self.plan.should_revive |= has_ended || !member.counts();
-        match has_ended {
-            true => drop(self.plan.group(name).remove(id)),
-            false => self.plan.group(name).put(id.clone(), member),
+        if has_ended {
+            self.plan.group(name).remove(id);
+            self.agents.homes.forget();
+        } else {
+            self.plan.group(name).put(id.clone(), member);
         }
-        let change = Change { group: name, key, task: id, has_ended, status };
-        let result = self.planner.changed(&mut self.plan, change).await;
+        let change = Change { group: name, key, task: id, has_ended, state, status };
+        let result = in_time(self.planner.changed(&mut self.plan, change)).await;
         if result.is_err() {
             // The update comes again.
             self.plan.group(name).put(id.clone(), before);
@@ -236,8 +263,9 @@ impl<P: Planner> Handler for Planned<'_, P> {
         let mut result = Ok(());
         if self.outside.take_use() || is_due || is_start {
             self.plan.alarm = None;
-            result = self.planner.woken(&mut self.plan).await;
+            result = in_time(self.planner.woken(&mut self.plan)).await;
         }
+        self.find_volumes(cluster).await;
         self.settle(cluster);
         result
     }
@@ -248,6 +276,7 @@ impl<P: Planner> Handler for Planned<'_, P> {
     }
 
     async fn offers(&mut self, cluster: &mut Cluster, offers: Vec<Offer>) -> HandlerResult {
+        self.find_volumes(cluster).await;
         for offer in offers {
             let (mut left, mut tasks) = (offer.resources().clone(), Vec::new());
             let held_for = offer.held_for().map(str::to_owned);
@@ -303,4 +332,8 @@ impl<P: Planner> Handler for Planned<'_, P> {
         self.settle(cluster);
         Ok(())
     }
+}
+
+async fn in_time(call: impl Future<Output = HandlerResult>) -> HandlerResult {
+    tokio::time::timeout(PLANNER_TIMEOUT, call).await?
 }

@@ -7,6 +7,7 @@
 mod agents;
 mod group;
 mod handler;
+mod homes;
 mod plan;
 
 use std::future::Future;
@@ -19,7 +20,8 @@ pub use plan::{Plan, PlanError};
 
 use crate::scheduler::{HandlerResult, RunError, Scheduler};
 
-/// The author's decisions. Methods are called one at a time and can be implemented as `async fn`. Errors are logged.
+/// The author's decisions. Methods are called one at a time and can be implemented as `async fn`. Errors are logged,
+/// and a call that takes a minute is cancelled.
 pub trait Planner: Send {
     /// The framework has started, the time of [`Plan::wake_after`] has come, or the scheduler's
     /// [waker](Scheduler::waker) was used.
@@ -48,7 +50,9 @@ pub struct Change<'a> {
     pub task: &'a TaskId,
     /// Whether it won't run again.
     pub has_ended: bool,
-    /// Its state, with the reason.
+    /// Only `TaskFinished` is a success. A task that exits with 0 while it is being killed has `TaskKilled`.
+    pub state: v1::TaskState,
+    /// With the reason.
     pub status: &'a v1::TaskStatus,
 }
 
@@ -84,7 +88,7 @@ impl Framework {
         let Self(mut scheduler) = self;
         let role = scheduler.options.framework.roles.first().cloned().unwrap_or("*".to_owned());
         let outside = scheduler.waker();
-        let mut handler = handler::Planned::new(planner, role, outside);
+        let mut handler = handler::Planned::new(planner, role, outside, scheduler.caller());
         scheduler.policy.revive_every = handler::REVIVE_INTERVAL;
         scheduler.run_until(&mut handler, shutdown).await
     }

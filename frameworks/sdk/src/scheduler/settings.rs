@@ -93,6 +93,11 @@ impl Scheduler {
         }
     }
 
+    pub(crate) fn caller(&self) -> Authorization {
+        let own = self.options.credential.as_ref().map(|it| Authorization::of(Some(it)));
+        own.unwrap_or_else(|| self.authorization.clone())
+    }
+
     /// For events from outside.
     pub fn waker(&self) -> Waker {
         self.waker.clone()

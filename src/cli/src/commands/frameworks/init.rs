@@ -38,7 +38,7 @@ const PYTHON: &[File] = &[
 /// The project gets a copy of the package, so that it needs no installation and matches this release.
 const PYTHON_PACKAGE: &[File] = package!(
     "py.typed" "__init__.py" "client.py" "connection.py" "constraints.py" "context.py" "election.py"
-    "framework.py" "group.py" "offer.py" "scheduler.py" "store.py" "subscription.py" "task.py" "testing.py"
+    "framework.py" "group.py" "homes.py" "offer.py" "scheduler.py" "store.py" "subscription.py" "task.py" "testing.py"
 );
 const RUST: &[File] = &[
     ("Cargo.toml", source!("examples/starter/Cargo.toml.in")),
