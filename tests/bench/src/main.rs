@@ -13,6 +13,7 @@ mod deploy_source;
 mod docker;
 mod event_streams;
 mod failover;
+mod frameworks;
 mod front;
 mod gateway;
 mod latency;
@@ -97,6 +98,8 @@ enum Bench {
     Spawn(spawn::Flags),
     /// Tasks of many frameworks until TASK_RUNNING is acknowledged, on simulated agents
     Launch(launch::Flags),
+    /// Launches through the SDKs without offers, and starts with an identity; needs root
+    Frameworks(frameworks::Flags),
     /// Time from ACCEPT to TASK_RUNNING on an idle cluster
     Latency(latency::Flags),
     /// What authentication, TLS and forwarding add to a request
@@ -143,6 +146,7 @@ impl Bench {
             Self::Docker(_) => "docker",
             Self::Spawn(_) => "spawn",
             Self::Launch(_) => "launch",
+            Self::Frameworks(_) => "frameworks",
             Self::Latency(_) => "latency",
             Self::Front(_) => "front",
             Self::Gateway(_) => "gateway",
@@ -197,6 +201,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Bench::Batch(flags) => batch::run(&flags, &place, &mut report).await?,
         Bench::Docker(flags) => docker::run(&flags, &place, &mut report).await?,
         Bench::Spawn(flags) => spawn::run(&flags, &place, &mut report).await?,
+        Bench::Frameworks(flags) => frameworks::run(&flags, &place, &mut report).await?,
         Bench::Launch(flags) => launch::run(&flags, &place, &mut report).await?,
         Bench::Latency(flags) => latency::run(&flags, &place, &mut report).await?,
         Bench::Front(flags) => front::run(&flags, &place, &mut report).await?,
