@@ -104,7 +104,7 @@ class UnderLoad(Hosts):
         for client in self.clients:
             client.stop()
             self.assertGreater(len(client.attempts), 5)
-            self.assertEqual(client.failures(0), [])
+            self.assertFalse(client.failures(0))
 
     def line(self, options):
         return f"upgrade --backup-dir {self.folder} {options}"
