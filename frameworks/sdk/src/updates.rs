@@ -10,7 +10,7 @@ use bytes::Bytes;
 use meros_proto::v1;
 use tracing::debug;
 
-use crate::driver::{Calls, Update};
+use crate::driver::{Ack, Calls, SendError, Update};
 
 /// The number of recent updates to remember.
 const REMEMBERED: usize = 4_096;
@@ -22,12 +22,15 @@ pub struct Updates {
     /// Recently handled updates. If one is repeated, its acknowledgement was lost.
     order: VecDeque<Bytes>,
     handled: HashSet<Bytes>,
+    /// Those that didn't fit into the driver's queue. A task's next update waits for its last, so each has one at most,
+    /// and its repetitions.
+    unsent: VecDeque<Ack>,
 }
 
 impl Updates {
     /// Sends acknowledgements through `calls`.
     pub fn new(calls: Calls) -> Self {
-        Self { calls, order: VecDeque::new(), handled: HashSet::new() }
+        Self { calls, order: VecDeque::new(), handled: HashSet::new(), unsent: VecDeque::new() }
     }
 
     /// Passes `update` to `handler` and acknowledges it if that returned `Ok`. An update that was
@@ -47,10 +50,25 @@ impl Updates {
             handler(update.status).await?;
             self.remember(uuid);
         }
-        if let Err(error) = self.calls.acknowledge(ack) {
-            debug!(%error, "could not send an acknowledgement; the master will repeat the update");
-        }
+        self.unsent.push_back(ack);
+        self.send_waiting();
         Ok(())
+    }
+
+    /// Returns whether acknowledgements still wait for room in the driver's queue. Call it again soon then, or their
+    /// agents repeat the updates after 10 seconds.
+    pub fn send_waiting(&mut self) -> bool {
+        while let Some(ack) = self.unsent.front() {
+            match self.calls.acknowledge(ack.duplicate()) {
+                Ok(()) => {}
+                Err(SendError::Full) => return true,
+                Err(error) => {
+                    debug!(%error, "could not send an acknowledgement; the master will repeat the update");
+                }
+            }
+            self.unsent.pop_front();
+        }
+        false
     }
 
     fn remember(&mut self, uuid: Bytes) {

@@ -321,3 +321,21 @@ async fn invalid_addresses_and_amounts_fail_with_one_line_before_connecting() {
     }
     assert_eq!(master.count(call::Type::Subscribe), 0);
 }
+
+#[tokio::test]
+async fn more_updates_than_the_queue_holds_are_acknowledged_without_their_repetition() {
+    let (master, (mut lines, _seen)) = (FakeMaster::start().await, Lines::new(&[]));
+    let mut scheduler = Scheduler::ephemeral(&master.address(), "test");
+    scheduler.options.call_queue = 4;
+    let _running = tokio::spawn(async move { scheduler.run(&mut lines).await });
+    master.subscribed().await;
+    for number in 0..40_u8 {
+        let status = status(&format!("task-{number}"), "agent-1", TaskState::TaskRunning);
+        let status = Some(TaskStatus { uuid: Some(vec![number; 16].into()), ..status });
+        let update = Some(event::Update { status });
+        master.send(&Event { update, ..testing::event(event::Type::Update) });
+    }
+    while acknowledged_updates(&master) < 40 {
+        within(master.next_call(call::Type::Acknowledge)).await;
+    }
+}

@@ -133,6 +133,15 @@ pub struct Ack {
 }
 
 impl Ack {
+    /// For an attempt that may find the queue full.
+    pub(crate) fn duplicate(&self) -> Self {
+        Self {
+            agent_id: self.agent_id.clone(),
+            task_id: self.task_id.clone(),
+            uuid: self.uuid.clone(),
+        }
+    }
+
     /// The acknowledgement for `status`. `None` if it has no `uuid`, agent or task.
     pub fn of(status: &v1::TaskStatus) -> Option<Self> {
         Some(Self {

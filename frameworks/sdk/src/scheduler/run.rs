@@ -269,7 +269,11 @@ impl Runner {
         {
             debug!(%error, "could not send a reconciliation; it will be repeated");
         }
-        self.cluster.pool.deadline().into_iter().chain(self.reconciler.deadline()).min()
+        let retry = self.updates.send_waiting().then(|| now + RETRY_DELAY);
+        [retry, self.cluster.pool.deadline(), self.reconciler.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn send(&self, directive: &Directive) -> Result<(), SendError> {
