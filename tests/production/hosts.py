@@ -142,6 +142,9 @@ class Host:
         fcntl.ioctl(disk, SHUT_DOWN, struct.pack("I", WITHOUT_FLUSH))
         os.close(disk)
         os.kill(self._init, signal.SIGKILL)
+        # nsenter stops when its child is stopped, and then keeps the host from ending.
+        for process in self._processes:
+            process.send_signal(signal.SIGCONT)
         while self._processes:
             self._processes.pop().communicate()
         self._init = 0

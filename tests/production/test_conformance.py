@@ -14,12 +14,27 @@ CONFORMANCE = ROOT / "tests/conformance"
 PYTHON = f"{os.environ['MEROS_TEST_OLD_CLIENTS']} -B"
 NODE = f"env NODE_PATH={os.environ.get('MEROS_TEST_NODE_PATH')} node"
 EXECUTOR = shlex.quote(f"{PYTHON} {CONFORMANCE}/pymesos/executor.py")
+ONLY_WHEN_OPEN = [
+    # They call as an executor from outside its container.
+    "executor_calls::",
+    "executor_events::",
+    # Their reservations name no principal, which a framework with a credential has to.
+    "operations::",
+    # It expects the master's port to be the one that it has asked, which is the proxy's.
+    "a_new_framework_gets_its_id_and_a_heartbeat_at_once",
+    # It expects a refusal of another principal, which a token's takes the place of.
+    "an_invalid_framework_update_is_refused_and_changes_nothing",
+]
 
 
 @long_test
 class Conformance(WithDatabase):
     def run_client(self, line):
-        control = f"SUPERVISOR=$(cat /run/{SETUP}.pid) CLUSTER_CONTROL={CONFORMANCE}/control-init"
+        shared = self.lan.folder / "shared"
+        shared.mkdir(exist_ok=True)
+        shared.chmod(0o777)
+        self.lan.folder.chmod(0o755)
+        control = f"CLUSTER={shared} SUPERVISOR=$(cat /run/{SETUP}.pid) CLUSTER_CONTROL={CONFORMANCE}/control-init"
         meros(self.one, f"proxy -- sh -c {shlex.quote(f'{control} MASTER=$MESOS_MASTER timeout 600 {line} >&2')}")
 
     def test_client_libraries_outlast_crashes_of_master_and_agent(self):
@@ -33,4 +48,5 @@ class Conformance(WithDatabase):
         programs = [it for it in Path(MEROS).parent.glob("deps/conformance-*") if not it.suffix]
         with self.logs_on_failure():
             self.init(self.one)
-            self.run_client(f"{max(programs, key=lambda it: it.stat().st_mtime)} --test-threads 1")
+            newest = max(programs, key=lambda it: it.stat().st_mtime)
+            self.run_client(f"{newest} --test-threads 1 {' '.join(f'--skip {it}' for it in ONLY_WHEN_OPEN)}")
