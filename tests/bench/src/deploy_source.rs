@@ -127,13 +127,15 @@ async fn pushes(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Re
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout key -out cert",
     )?;
     let settings = json!({
-        "version": 0.1, "log": {"level": "fatal", "accesslog": {"disabled": true}},
+        "version": 0.1, "log": {"level": "error", "accesslog": {"disabled": true}},
         "storage": {"filesystem": {"rootdirectory": dir.join("peer")}},
         "http": {"addr": peer, "tls": {"certificate": dir.join("cert"), "key": dir.join("key")}},
     });
     let file = dir.join("peer.yml");
     fs::write(&file, settings.to_string())?;
-    let _peer = Role::start("docker-registry".as_ref(), &["serve", &file.to_string_lossy()])?;
+    // It logs each question for a missing blob as an error.
+    let quietly = r#"exec docker-registry serve "$0" 2>/dev/null"#;
+    let _peer = Role::start("sh".as_ref(), &["-c", quietly, &file.to_string_lossy()])?;
     let pusher = Pusher::new(flags, &cluster)?;
     let mut rate = Figure::alone("a push of a new image", "MB/s", Vec::new());
     for _ in 0..flags.runs.min(3) {

@@ -56,6 +56,7 @@ async fn once(place: &Place) -> anyhow::Result<[Vec<f64>; 3]> {
         let path = format!("/objects/{kinds}/a?namespace={TEAM}");
         secured::admin(&cluster).call(Method::PUT, &path, &json!({"spec": spec})).await?;
     }
+    cluster.masters.invite(&cluster.http).await?;
     cluster.agents = Some(secured::agent_with_images(place, &cluster, cluster.dir.path())?);
     cluster.until_agents(1).await?;
     let (path, policy) = (format!("bench?namespace={TEAM}"), format!("framework:{TEAM}"));
