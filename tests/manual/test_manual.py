@@ -284,5 +284,12 @@ class Manual(unittest.TestCase):
         for name in ("beginCodeFlow", "beginDeviceFlow", "finishSignIn", "revokeSession"):
             api(name, {}, refused=404)
         api("setRecoveryKey", {"public_key": "CQ" + "A" * 41})
+        row = {"key": "a", "version": 0, "put": "aGk=", "leased": True}
+        lease = api("commitRows", {"store": "described", "new_lease_ms": 60_000, "changes": [row]})["revision"]
+        api("commitRows", {"store": "described", "changes": [row | {"leased": False}]}, refused=409)
+        self.assertEqual(api("getRow", {"store": "described", "key": "a"})["rows"][0]["lease"], lease)
+        api("watchRows", {"store": "described", "revision": lease})
+        api.each("keepLeaseAlive endLease", {"store": "described", "lease": lease})
+        self.assertEqual(api("listRows", {"store": "described"})["rows"], [])
         api.remaining_reads()
         self.assertEqual(api.unused, set())
