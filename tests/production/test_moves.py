@@ -56,7 +56,9 @@ class Addresses(WithDatabase):
             reboot(one, two, moved_by=10)
             wait_until_ready(one, times=2)
             # Only a new token tells the agent where its single server is now.
-            meros(two, "join " + meros(one, "join-token agent").strip())
+            line = f"{MEROS} join {meros(one, 'join-token agent').strip()} 2>/run/refusal && echo joined"
+            # The set-up of its boot may still be at work.
+            wait_for("the join", lambda: two.run(f"{line} || grep -q 'is at work' /run/refusal || {{ cat /run/refusal >&2; false; }}"))
             self.assertEqual(wait_until_up(one, one, two), agents)
             self.assertRegex(meros(one, "token list"), "marathon-10-0-0-11")
             self.assertNotRegex(meros(one, "token list"), r"marathon-10-0-0-1\b")
