@@ -237,12 +237,23 @@ impl Task {
         agent: &AgentId,
         resources: &Resources,
     ) -> v1::TaskInfo {
+        self.info_with(DEFAULT_NETWORK, name, id, agent, resources)
+    }
+
+    pub(crate) fn info_with(
+        &self,
+        default_network: &str,
+        name: &str,
+        id: &TaskId,
+        agent: &AgentId,
+        resources: &Resources,
+    ) -> v1::TaskInfo {
         v1::TaskInfo {
             name: Some(name.to_owned()),
             task_id: Some(id.to_proto()),
             agent_id: Some(agent.to_proto()),
             resources: resources.to_protos(ReservationFormat::Refined),
-            container: self.container(DEFAULT_NETWORK).map(Box::new),
+            container: self.container(default_network).map(Box::new),
             ..self.info.clone()
         }
     }

@@ -58,10 +58,10 @@ impl Agents {
         self.all.keys()
     }
 
-    /// The task's container on this agent.
-    pub(super) fn container(&self, id: &AgentId, task: &Task) -> Option<v1::ContainerInfo> {
+    /// For an image that names none.
+    pub(super) fn default_network(&self, id: &AgentId) -> &'static str {
         let has_networks = self.all.get(id).is_some_and(|it| it.has_networks);
-        task.container(if has_networks { DEFAULT_NETWORK } else { self.other_network })
+        if has_networks { DEFAULT_NETWORK } else { self.other_network }
     }
 
     /// Tells whether an agent suits the task beside the group's others.
@@ -81,7 +81,7 @@ impl Agents {
         let homes = Vec::from_iter(homes.cloned());
         move |id| {
             let Some(agent) = self.all.get(id) else { return false };
-            let needs = RuntimeNeeds::of(self.container(id, task).as_ref(), []);
+            let needs = RuntimeNeeds::of(task.container(self.default_network(id)).as_ref(), []);
             let can_run = |it: &Runtimes| needs.refusal(it).is_none() && needs.outage(it).is_none();
             homes.iter().all(|home| home == id)
                 && agent.runtimes.as_ref().is_none_or(can_run)

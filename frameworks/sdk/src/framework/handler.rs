@@ -20,7 +20,7 @@ use super::{Change, Planner};
 use crate::authorization::Authorization;
 use crate::demand::Demand;
 use crate::offers::Offer;
-use crate::scheduler::{Cluster, Handler, HandlerResult, Waker};
+use crate::scheduler::{Cluster, Handler, HandlerResult, Waker, is_over};
 
 pub(super) const REVIVE_INTERVAL: Duration = Duration::from_millis(100);
 /// Most tasks get an ordinary offer within this time, and need no hold.
@@ -152,8 +152,8 @@ impl<'a, P: Planner> Planned<'a, P> {
             return None;
         }
         let id = new_id(name, key.map(String::as_str));
-        let container = self.agents.container(agent, &shape.task).map(Box::new);
-        let info = v1::TaskInfo { container, ..shape.task.info(name, &id, agent, &resources) };
+        let network = self.agents.default_network(agent);
+        let info = shape.task.info_with(network, name, &id, agent, &resources);
         let launch = Some((now, Arc::clone(shape)));
         let member = Member { launch, ..Member::new(agent.clone(), key.cloned()) };
         self.plan.group(name).put(id, member);
@@ -201,7 +201,7 @@ impl<'a, P: Planner> Planned<'a, P> {
             return Ok(());
         }
         let member = Member { state: Some(state), is_healthy, ..before.clone() };
-        let has_ended = is_terminal(state) || state == TaskState::TaskUnknown;
+        let has_ended = is_over(state);
         self.plan.should_revive |= has_ended || !member.counts();
         if has_ended {
             self.plan.group(name).remove(id);

@@ -18,6 +18,7 @@ mod waker;
 pub use cluster::{Cluster, LaunchError};
 pub use handler::{Handler, HandlerResult};
 pub use run::RunError;
+pub(crate) use run::is_over;
 pub use settings::Scheduler;
 pub use task::command_task;
 pub use waker::Waker;

@@ -234,8 +234,7 @@ impl Runner {
         let cluster = &mut self.cluster;
         let settled = self.updates.settle(update, async |status: v1::TaskStatus| {
             timed("update", handler.update(cluster, &status)).await?;
-            let over = is_terminal(status.state()) || status.state() == v1::TaskState::TaskUnknown;
-            if let (true, Ok(task)) = (over, &task) {
+            if let (true, Ok(task)) = (is_over(status.state()), &task) {
                 cluster.stored_state.over([task]).await?;
             }
             HandlerResult::Ok(())
@@ -311,11 +310,15 @@ impl Runner {
     }
 }
 
+/// Whether a scheduler forgets a task in this state.
+pub(crate) fn is_over(state: v1::TaskState) -> bool {
+    is_terminal(state) || state == v1::TaskState::TaskUnknown
+}
+
 /// Whether this update only confirms the end of a task that isn't stored any more.
 fn confirms_removal(status: &v1::TaskStatus) -> bool {
-    let is_over = is_terminal(status.state()) || status.state() == v1::TaskState::TaskUnknown;
     let is_answer = status.reason() == v1::task_status::Reason::Reconciliation;
-    is_over && is_answer && status.uuid.is_none()
+    is_over(status.state()) && is_answer && status.uuid.is_none()
 }
 
 /// Logs a handler's error, and whether it was slow.
