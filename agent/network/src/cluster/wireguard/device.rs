@@ -1,7 +1,7 @@
 //! A WireGuard device and its peers.
 //!
 //! WireGuard repeats a lost handshake only after five seconds. A peer with a keepalive begins one as soon as it is
-//! added, so the host that learns of the other's key last connects the two. If both begin at once, both fail:
+//! added, so the host that learns of the other's key last connects the two. If both begin at once, both may fail:
 //! [`WireGuard::repeat_handshakes`] adds such peers anew.
 
 use std::collections::BTreeMap;
@@ -132,8 +132,7 @@ impl WireGuard {
             return Ok(());
         }
         let status = self.status()?;
-        self.pending
-            .retain(|key, _| status.peers.get(key).is_none_or(|it| it.handshake_seconds == 0));
+        self.pending.retain(|key, _| status.peers.get(key).is_none_or(PeerStatus::needs_handshake));
         due.retain(|key| self.pending.contains_key(key));
         due.iter().for_each(|key| _ = self.pending.entry(*key).and_modify(|done| *done += 1));
         self.pending.retain(|_, done| *done < REPETITIONS);

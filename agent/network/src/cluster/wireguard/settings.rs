@@ -35,4 +35,13 @@ pub(super) struct PeerStatus {
     pub(super) sources: BTreeSet<Ipv4Net>,
     /// Since the epoch; 0 if there was none.
     pub(super) handshake_seconds: u64,
+    /// Both hosts began a handshake, and nothing has arrived since. wireguard-go may then report a session in which
+    /// it can't decrypt, until its timers begin another after 15 seconds. The kernel doesn't have that race.
+    pub(super) has_crossed_handshakes: bool,
+}
+
+impl PeerStatus {
+    pub(super) fn needs_handshake(&self) -> bool {
+        self.handshake_seconds == 0 || self.has_crossed_handshakes
+    }
 }

@@ -15,6 +15,8 @@ use super::settings::{KEEPALIVE_SECONDS, PeerSettings, Setting, Status};
 
 const SOCKETS: &str = "/var/run/wireguard";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+/// The sizes of a handshake's first message and of its response.
+const BOTH_HANDSHAKE_MESSAGES_BYTES: u64 = 148 + 92;
 
 pub(super) fn exists() -> bool {
     crate::tools::succeeds(Command::new("wireguard-go").arg("--version"))
@@ -82,8 +84,12 @@ pub(super) fn set(device: &str, settings: &[Setting<'_>]) -> io::Result<()> {
 }
 
 pub(super) fn status(device: &str) -> io::Result<Status> {
+    Ok(parse_status(exchange(device, "get=1\n")?.iter().map(String::as_str)))
+}
+
+fn parse_status<'a>(lines: impl Iterator<Item = &'a str>) -> Status {
     let (mut status, mut current) = (Status::default(), None);
-    for line in exchange(device, "get=1\n")? {
+    for line in lines {
         let peer = current.map(|key| status.peers.entry(key).or_default());
         match (line.split_once('=').unwrap_or_default(), peer) {
             (("listen_port", port), _) => status.port = port.parse().unwrap_or(0),
@@ -93,10 +99,13 @@ pub(super) fn status(device: &str) -> io::Result<Status> {
             (("last_handshake_time_sec", seconds), Some(peer)) => {
                 peer.handshake_seconds = seconds.parse().unwrap_or(0);
             }
+            (("rx_bytes", bytes), Some(peer)) => {
+                peer.has_crossed_handshakes = bytes.parse() == Ok(BOTH_HANDSHAKE_MESSAGES_BYTES);
+            }
             _ => {}
         }
     }
-    Ok(status)
+    status
 }
 
 /// Returns the lines of the answer before its `errno`.
@@ -131,4 +140,26 @@ fn socket(device: &str) -> PathBuf {
 
 fn key_of(digits: &str) -> Option<PublicKey> {
     hex::decode(digits).ok()?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_status;
+
+    /// The figures are those of wireguard-go 0.0.20220316, three seconds after two hosts added each other at once.
+    #[test]
+    fn a_session_that_has_carried_nothing_since_crossed_handshakes_is_begun_again() {
+        let needs_handshake = |seconds: u64, received: u64| {
+            let key = "ab".repeat(32);
+            let answer = format!(
+                "public_key={key}\nlast_handshake_time_sec={seconds}\ntx_bytes=19152\nrx_bytes={received}"
+            );
+            parse_status(answer.lines()).peers[&[0xab; 32]].needs_handshake()
+        };
+        assert!(needs_handshake(1_799_069_234, 240));
+        assert!(!needs_handshake(1_799_069_234, 19_124));
+        // The host that began an ordinary handshake has received only the response.
+        assert!(!needs_handshake(1_799_069_234, 92));
+        assert!(needs_handshake(0, 148));
+    }
 }
