@@ -106,6 +106,8 @@ labels! {
     IMAGE = "MEROS_IMAGE", [App];
     /// Of a task: files of the cluster's blobs that are mounted in its container, as JSON.
     FILES = "MEROS_FILES", [App, Job];
+    /// Of an app: with `true`, all files of a container outlast a restart of its instance, like an image's `VOLUME`.
+    KEEP_FILES = "MEROS_KEEP_FILES", [App];
 
     /// Of a task in a named network: the id of its app, pod or job, by which rules select it.
     APP = "MEROS_APP", [];

@@ -4,8 +4,9 @@
 //! holder          the container that had it last
 //! DIGEST/data     the files at the path with this digest, in the built-in runtime
 //! DIGEST.docker   the name of the daemon's volume for that path
+//! image-DIGEST    what containers of the image with this id have changed in it, with the label MEROS_KEEP_FILES
 //! ```
-//! It exists only if the image has a `VOLUME`.
+//! It exists only if the image has a `VOLUME`, or the task has that label.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -63,6 +64,11 @@ impl VolumeFolder {
             seed.finish()?;
         }
         Ok(data)
+    }
+
+    /// The directory for all changes to `image`. Those to another image would hide the wrong files.
+    pub fn changes_to(&self, image: &Image) -> PathBuf {
+        self.0.join(format!("image-{}", &image.id.hex()[..16]))
     }
 
     /// The name of the daemon's volume for `path`. It is on record before the daemon hears of it.

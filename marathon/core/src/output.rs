@@ -91,6 +91,8 @@ pub struct ChangeDone {
 pub enum EmptyStart {
     /// All its instances end, and with them the `VOLUME`s of its image.
     ImageVolume { app: PathId },
+    /// All its instances end, and with them the files that they have kept over restarts.
+    OwnFiles { app: PathId },
     /// A volume that doesn't exist takes the place of one with data.
     NewVolume { app: PathId, from: String, to: String },
     /// It no longer writes to a database's volume.

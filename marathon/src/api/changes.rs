@@ -148,6 +148,7 @@ pub(super) fn warn_of_lost_files(reply: Reply, done: &ChangeDone) -> Reply {
             EmptyStart::ImageVolume { app } => format!(
                 "{app} loses the files in a VOLUME of its image with this change; only a volume at that very path keeps them"
             ),
+            EmptyStart::OwnFiles { app } => format!("{app} gets new containers, without what the present ones have written outside volumes"),
             EmptyStart::LeftDatabase { app, volume } => format!("{app} goes on without its database, which stays in the volume {volume}"),
             EmptyStart::MovedDatabase { app, volume } => format!(
                 "{app} gets another path for its database in the volume {volume}, and starts empty if it doesn't find it there; `meros app rollback {app}` goes back"

@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use meros_draft::json::{items, text};
 use meros_draft::named_volumes;
 use meros_draft::networks::{DEFAULT, names};
-use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_DOMAINS, COMPOSE_SERVICE, DNS_SEARCH};
+use meros_proto::labels::{
+    COMPOSE_DEFAULTS, COMPOSE_DOMAINS, COMPOSE_SERVICE, DNS_SEARCH, KEEP_FILES,
+};
 use serde_json::Value;
 
 use crate::folder_choice::Choice;
@@ -48,6 +50,8 @@ pub struct Deployed {
     pub stores_configs: bool,
     /// The services whose definitions contain configs, and refer to none.
     embedding: BTreeSet<String>,
+    /// The services whose own files outlast a restart.
+    pub(crate) keeping_files: BTreeSet<String>,
     /// Whether it has volumes of its own.
     pub has_volumes: bool,
     /// Those of them that are known in the project's namespace.
@@ -92,6 +96,7 @@ impl Default for Deployed {
             runs_jobs: true,
             stores_configs: true,
             embedding: BTreeSet::new(),
+            keeping_files: BTreeSet::new(),
             has_volumes: true,
             volumes: BTreeSet::new(),
             mounted_volumes: Vec::new(),
@@ -157,7 +162,11 @@ impl Deployed {
             let all = app["labels"][COMPOSE_DOMAINS].as_str()?.split(',').map(str::to_owned);
             Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), all.collect()))
         };
+        let keeping_files = apps.clone().filter(|it| it["labels"][KEEP_FILES] == "true");
         Self {
+            keeping_files: keeping_files
+                .map(|it| text(&it["labels"][COMPOSE_SERVICE]).to_owned())
+                .collect(),
             images: images.map(str::to_owned).collect(),
             host_paths: host_paths.map(PathBuf::from).collect(),
             sends_folders: !folders.is_empty(),

@@ -33,6 +33,13 @@ fn data_directory(service: &Node) -> Option<&'static str> {
     }
 }
 
+pub(crate) fn has_one_replica(service: &Node) -> Checked<bool> {
+    let replicas = service.get("deploy.replicas").or(service.get("scale"));
+    Ok(replicas.map_or(Ok(1), |it| it.parse(count))? <= 1
+        && !is_on_each_agent(service)
+        && service.get(autoscale::KEY).is_none())
+}
+
 /// `targets` are where the service mounts something that has a source. Returns the paths that get a volume.
 pub(crate) fn map(service: &mut Service<'_>, targets: Vec<String>) -> Checked<Vec<String>> {
     let Service { name, node, deployed, project, .. } = *service;
@@ -47,10 +54,7 @@ pub(crate) fn map(service: &mut Service<'_>, targets: Vec<String>) -> Checked<Ve
             candidate.add(&mut service.draft, path);
         }
     }
-    let replicas = node.get("deploy.replicas").or(node.get("scale"));
-    let is_single = replicas.map_or(Ok(1), |it| it.parse(count))? <= 1
-        && !is_on_each_agent(node)
-        && node.get(autoscale::KEY).is_none();
+    let is_single = has_one_replica(node)?;
     // A running one keeps the files that it has.
     let is_new = deployed.sends_folders && deployed.has_volumes && !deployed.has_app(name);
     let has_part =

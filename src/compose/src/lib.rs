@@ -43,6 +43,7 @@ mod one_off;
 mod options;
 mod order;
 mod ordered;
+mod own_files;
 mod ports;
 mod restart;
 mod secrets;

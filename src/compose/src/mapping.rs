@@ -56,7 +56,9 @@ pub(crate) fn map(service: &mut Service<'_>) {
         deploy::placement,
     ];
     let own: &[Step] = match service.kind {
-        Kind::App => &[health::map, ports::map, restart::map, deploy::updates],
+        Kind::App => {
+            &[health::map, ports::map, restart::map, crate::own_files::map, deploy::updates]
+        }
         Kind::Job | Kind::LikelyJob => &[],
     };
     for step in

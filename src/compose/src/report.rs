@@ -7,11 +7,12 @@ use meros_proto::spelling::suggestion;
 use crate::node::Node;
 
 /// Our own keys. Others that begin like them are probably misspelt.
-const EXTENSIONS: [&str; 9] = [
+const EXTENSIONS: [&str; 10] = [
     "x-meros-autoscale",
     "x-meros-defaults",
     "x-meros-domains",
     "x-meros-folders",
+    "x-meros-keep-files",
     "x-meros-ordered",
     "x-meros-shared",
     "x-meros-signal",

@@ -132,7 +132,12 @@ impl Images {
         tree::remove(&probe)?;
         let layers = probe.join("layers");
         fs::create_dir_all(layers.join(overlay::SCAFFOLD))?;
-        let works = Privileges::allow(&[overlay::prepare(&layers, &[], &probe)?]);
+        let works = Privileges::allow(&[overlay::prepare(
+            &layers,
+            &[],
+            &probe,
+            overlay::Changes::Discarded,
+        )?]);
         if !works {
             warn!(
                 "overlayfs doesn't work in the work directory: each container gets a copy of its image"

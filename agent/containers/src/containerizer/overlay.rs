@@ -15,6 +15,13 @@ pub(super) const UPPER: &str = "root";
 /// Creating them for each container would take longer than its mounts.
 pub(super) const SCAFFOLD: &str = "../scaffold";
 
+/// Whether the next container gets what one has written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Changes {
+    Discarded,
+    Kept,
+}
+
 pub(super) fn make_scaffold(layers: &Path, sandbox: &Path, owner: Option<u32>) -> io::Result<()> {
     let root = layers.join(SCAFFOLD);
     let sandbox = sandbox.strip_prefix("/").unwrap_or(sandbox);
@@ -33,17 +40,23 @@ pub(super) fn make_scaffold(layers: &Path, sandbox: &Path, owner: Option<u32>) -
 }
 
 /// `lower` are directories in `layers`, lowest first.
-pub(super) fn prepare(layers: &Path, lower: &[PathBuf], directory: &Path) -> io::Result<SetupStep> {
+pub(super) fn prepare(
+    layers: &Path,
+    lower: &[PathBuf],
+    directory: &Path,
+    changes: Changes,
+) -> io::Result<SetupStep> {
     let (upper, work) = (directory.join(UPPER), directory.join("work"));
-    make_directory(&upper, 0o755)?;
-    fs::create_dir(&work)?;
+    ensure_directory(&upper)?;
+    fs::create_dir_all(&work)?;
     let names = lower.iter().rev().filter_map(|layer| layer.file_name()?.to_str());
     let lower = names.chain([SCAFFOLD]).collect::<Vec<_>>().join(":");
     let escape = |path: &Path| path.to_string_lossy().replace('\\', "\\\\").replace(',', "\\,");
-    let rootless = if rustix::process::geteuid().is_root() { "" } else { ",userxattr" };
-    // Without `volatile`, the end of each container would sync the whole disk.
+    let rootless = if rustix::process::geteuid().is_root() { "" } else { "userxattr," };
+    // Without `volatile`, the end of each container would sync the whole disk. With it, `fsync` does nothing.
+    let volatile = if changes == Changes::Kept { "" } else { "volatile," };
     let options = format!(
-        "volatile{rootless},upperdir={},workdir={},lowerdir={lower}",
+        "{volatile}{rootless}upperdir={},workdir={},lowerdir={lower}",
         escape(&upper),
         escape(&work)
     );

@@ -141,7 +141,7 @@ impl Places {
             let kept = Place {
                 gate: Some(folder.clone()),
                 bytes_max: task_limit(consumer, listing.policy),
-                ..place(Kind::ImageVolume, "the VOLUME of its image")
+                ..place(Kind::ImageVolume, "the files that outlast its restarts")
             };
             for name in VolumeFolder(folder.clone()).docker_volumes().unwrap_or_default() {
                 if let Some(path) = listing.in_daemon(name) {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_proto::labels::KEEP_FILES;
+
 use crate::apps::RunSpec;
 use crate::deployment::Plan;
 use crate::output::EmptyStart;
@@ -25,7 +27,13 @@ impl Marathon {
             let (Some(old), Some(new)) = (&change.before, &change.after) else { continue };
             let ends_all = old.revision() != new.revision() || new.instances == 0;
             if ends_all && self.instances.of(app).any(|it| it.image_home.is_some()) {
-                found.push(EmptyStart::ImageVolume { app: app.clone() });
+                let app = app.clone();
+                match old.labels.get(KEEP_FILES).is_some_and(|it| it == "true") {
+                    // Under Docker, too, a changed service is a new container.
+                    true if old.config_differs(new) => {}
+                    true => found.push(EmptyStart::OwnFiles { app }),
+                    false => found.push(EmptyStart::ImageVolume { app }),
+                }
             }
             found.extend(self.lost_mounts(old, new));
         }

@@ -1,4 +1,4 @@
-//! The `VOLUME`s of an image, as directories that the task's successor gets.
+//! The `VOLUME`s of an image, and on request all its changes, as directories that the task's successor gets.
 //!
 //! They are the first mounts in the root file system, so an image can't hide another mount with them.
 
@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use meros_images::{Image, VolumeFolder};
 use meros_launcher::setup::MountSource;
+use meros_proto::labels::KEEP_FILES;
 
 use super::isolator::{Container, Plan, c_text};
 use super::xfs_quota;
@@ -19,6 +20,22 @@ pub(super) fn mount(container: &Container<'_>, plan: &mut Plan) -> Result<(), St
         plan.mount(MountSource::Own(c_text(directory)?), &c_text(path)?);
     }
     Ok(())
+}
+
+/// The directory for the changes to the root file system, if the task asks to keep them.
+pub(super) fn for_changes(
+    container: &Container<'_>,
+    plan: &Plan,
+    image: &Image,
+) -> io::Result<Option<PathBuf>> {
+    let keeps =
+        container.spec.labels.iter().any(|it| it.key() == KEEP_FILES && it.value() == "true");
+    let Some(folder) = container.spec.image_volumes.clone().filter(|_| keeps).map(VolumeFolder)
+    else {
+        return Ok(None);
+    };
+    take(container, plan.state.xfs_project, &folder)?;
+    Ok(Some(folder.changes_to(image)))
 }
 
 /// The directory of a volume that the task names only by its path. Without a successor it ends with the container.
@@ -54,8 +71,16 @@ fn directory(
     folder: &VolumeFolder,
     (image, path): (&Image, &Path),
 ) -> io::Result<PathBuf> {
+    take(container, xfs_project, folder)?;
+    folder.directory(image, path, container.user.owner().or(container.user.subordinate_owner()))
+}
+
+fn take(
+    container: &Container<'_>,
+    xfs_project: Option<u32>,
+    folder: &VolumeFolder,
+) -> io::Result<()> {
     folder.take(&container.spec.container)?;
     // Files of an earlier task stay in its project, which keeps its limit.
-    xfs_project.map_or(Ok(()), |project| xfs_quota::assign(&folder.0, project))?;
-    folder.directory(image, path, container.user.owner().or(container.user.subordinate_owner()))
+    xfs_project.map_or(Ok(()), |project| xfs_quota::assign(&folder.0, project))
 }

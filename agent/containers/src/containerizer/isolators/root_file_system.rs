@@ -14,7 +14,7 @@ use rustix::mount::MountFlags;
 use super::image_volumes;
 use super::isolator::{Container, Isolator, Plan, c_text, kernel_view};
 use super::privileges::Privileges;
-use crate::containerizer::overlay;
+use crate::containerizer::overlay::{self, Changes};
 
 #[derive(Debug)]
 pub(super) struct RootFileSystem;
@@ -22,7 +22,12 @@ pub(super) struct RootFileSystem;
 impl Isolator for RootFileSystem {
     fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
         let Some(image) = container.image else { return Ok(()) };
-        let root = mount_image(container, plan, image, container.directory)?;
+        let kept = image_volumes::for_changes(container, plan, image)
+            .map_err(|error| format!("keep its files: {error}"))?;
+        let root = match kept {
+            Some(directory) => mount_image(container, plan, image, &directory, Changes::Kept)?,
+            None => mount_image(container, plan, image, container.directory, Changes::Discarded)?,
+        };
         plan.mounts.push(SetupStep::SelectRoot(c_text(root)?));
         image_volumes::mount(container, plan)?;
         let with_devices =
@@ -83,22 +88,29 @@ pub(super) fn mount_image(
     plan: &mut Plan,
     image: &Image,
     directory: &Path,
+    changes: Changes,
 ) -> Result<PathBuf, String> {
     let store = container.open_store()?;
     let (root, layers) = (directory.join(overlay::UPPER), store.layers_directory());
     let step = || -> io::Result<SetupStep> {
         if store.format().overlay {
-            let step = overlay::prepare(&layers, &image.layers, directory)?;
+            let step = overlay::prepare(&layers, &image.layers, directory, changes)?;
             container.user.id_offset.map_or(Ok(()), |id| chown(&root, Some(id), Some(id)))?;
             return Ok(step);
         }
-        fs::create_dir_all(directory)?;
-        owner::act(|| {
-            [&layers.join(overlay::SCAFFOLD)]
-                .into_iter()
-                .chain(&image.layers)
-                .try_for_each(|layer| tree::copy_layer(layer, &root))
-        })?;
+        if !root.try_exists()? {
+            // A successor must not take half a copy for its files.
+            let partial = root.with_extension("partial");
+            fs::create_dir_all(directory)?;
+            tree::remove(&partial)?;
+            owner::act(|| {
+                [&layers.join(overlay::SCAFFOLD)]
+                    .into_iter()
+                    .chain(&image.layers)
+                    .try_for_each(|layer| tree::copy_layer(layer, &partial))
+            })?;
+            fs::rename(partial, &root)?;
+        }
         c_text(&root).map(SetupStep::BindOntoItself).map_err(io::Error::other)
     };
     plan.mounts.push(step().map_err(|error| format!("prepare the image's file system: {error}"))?);

@@ -18,6 +18,7 @@ use super::privileges::Privileges;
 use super::root_file_system::mount_image;
 use super::volume_owners::{VolumeOwners, is_trusted, remedy};
 use crate::containerizer::layout;
+use crate::containerizer::overlay::Changes;
 use crate::containerizer::request::{Volume, VolumeSource};
 
 #[derive(Debug)]
@@ -56,7 +57,8 @@ impl Isolator for Volumes {
                 VolumeSource::Image(_) => {
                     let (index, image) = images.next().ok_or("an image is missing")?;
                     let directory = container.directory.join(format!("volume-{index}"));
-                    MountSource::Own(c_text(mount_image(container, plan, image, &directory)?)?)
+                    let root = mount_image(container, plan, image, &directory, Changes::Discarded)?;
+                    MountSource::Own(c_text(root)?)
                 }
             };
             mounts.push((volume, source));

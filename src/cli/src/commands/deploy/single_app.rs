@@ -12,7 +12,7 @@ use meros_draft::builds::image_name;
 use meros_draft::domains::domain;
 use meros_draft::json::{items, text};
 use meros_proto::image_name::ImageName;
-use meros_proto::labels::IMAGE;
+use meros_proto::labels::{IMAGE, KEEP_FILES};
 use meros_sdk::http::StatusCode;
 use serde_json::Value;
 
@@ -21,9 +21,10 @@ use super::Flags;
 /// Of several exposed ports, a site is most likely at the first of these.
 const WEB_PORTS: [u16; 5] = [80, 8080, 8000, 3000, 5000];
 
-/// With one of these options, the user says where data is, or wants instances on several hosts.
-const CHOICES_OF_VOLUMES: [&str; 7] =
-    ["-v", "--volume", "--mount", "--tmpfs", "--replicas", "--mode", "--autoscale"];
+/// With one of these options, the user says where data is.
+const CHOICES_OF_VOLUMES: [&str; 4] = ["-v", "--volume", "--mount", "--tmpfs"];
+/// With one of these, the user wants instances on several hosts.
+const CHOICES_OF_REPLICAS: [&str; 3] = ["--replicas", "--mode", "--autoscale"];
 
 /// Returns the app's id.
 pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
@@ -62,7 +63,10 @@ pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
         check_ports(&app, &build.exposed_ports(before).await?, &exposed)?;
     }
     let mut options = port_options(&flags, action, &exposed, has_ports)?;
-    if action == Action::Create && !starts_with_any(&flags.app_options, &CHOICES_OF_VOLUMES) {
+    let is_new_and_single =
+        action == Action::Create && !starts_with_any(&flags.app_options, &CHOICES_OF_REPLICAS);
+    options.extend(is_new_and_single.then(|| format!("--label={KEEP_FILES}=true")));
+    if is_new_and_single && !starts_with_any(&flags.app_options, &CHOICES_OF_VOLUMES) {
         for path in build.volumes(&digest).await? {
             let volume = format!("{}_{:.60}", build.tag.name, image_name(&path));
             errln!("the image's VOLUME {} becomes the volume {volume}", escape(&path));
