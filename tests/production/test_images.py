@@ -386,9 +386,11 @@ class Deploy(WithMember):
         self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept one\n")
         self.write("api/start", "echo the port is taken; exit 3")
         self.assert_member_is_refused("deploy api", "the port is taken")
-        self.write("api/start", "echo $WORD two >/tmp/index.html; exec httpd -f -p 8000 -h /tmp")
+        self.write("api/start", "sleep 5; echo no database; exit 3")
+        self.assert_member_is_refused("deploy api", "(?s)no database.*failed")
+        self.write("api/start", "sleep 2; echo $WORD two >/tmp/index.html; exec httpd -f -p 8000 -h /tmp")
         address = re.search("/shop/api is at (.*)", self.deploy("api"))[1]
-        self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept two\n")
+        self.assertEqual(self.laptop.run(f"curl -sf {address}"), "kept two\n")
         self.write("api/Dockerfile", f"FROM {CLIENT}:5000/busybox\nEXPOSE 7000\nCMD httpd -f -p 7000")
         self.assert_member_is_refused("deploy api", "port 8000, which the image no longer exposes")
         self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept two\n")
@@ -410,6 +412,7 @@ class Deploy(WithMember):
         self.member("app rollback blog/app --monitor 0s")
         self.assertEqual(self.member(look), "kept\nrow\nas by npm ci\npicture\none\nmain.js old.js\n")
         self.assertIn("picture", self.member("compose -f blog/compose.yaml run --rm app cat /app/media/upload </dev/null"))
+        self.keep_own_files()
         self.member("compose -f blog/compose.yaml down --volumes")
         self.assertNotIn("blog", self.member("volume list -q"))
 
@@ -422,6 +425,19 @@ class Deploy(WithMember):
             meros(self.one, "app restart notes/notes --monitor 0s")
         logs = [it.run("cat /var/lib/notes/data/log 2>/dev/null || true") for it in (self.one, self.two, self.three)]
         self.assertEqual(sorted(logs), ["", "", "started\n" * 4])
+
+    def keep_own_files(self):
+        def restarts(before):
+            return (found := tasks(self.laptop, "blog/web")) and found.keys() != before.keys()
+
+        self.member("exec blog/web -- sh -c 'echo row >/db.sqlite && rm /bin/vi'")
+        for _ in range(2):
+            before = tasks(self.laptop, "blog/web")
+            self.member(f"task kill {next(iter(before))}")
+            wait_for("its restart", lambda before=before: restarts(before))
+            self.assertEqual(eventually(self.laptop, f"{MEROS} exec blog/web -- sh -c 'cat /db.sqlite; ! test -e /bin/vi'"), "row\n")
+        self.assertIn("without what the present ones have written", self.member("app restart blog/web --monitor 0s 2>&1"))
+        self.member("exec blog/web -- test ! -e /db.sqlite")
 
     def pin_a_tag_of_another_registry(self):
         def move_tag(source):

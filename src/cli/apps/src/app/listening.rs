@@ -1,15 +1,19 @@
-//! Warns of a new app's ports on which nothing listens, the result of naming the wrong port in `--publish`.
+//! Finds an app's ports on which nothing listens: it is still starting, or `--publish` names the wrong port.
 
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::print::with_progress;
 use meros_draft::json::{items, text};
 use meros_proto::labels::ROUTES;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 /// A port that is silent for this long may be behind a firewall, and isn't reported.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
@@ -17,18 +21,73 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 const CLOSE_LIMIT: Duration = Duration::from_millis(200);
 /// Of a range of ports, the first ones are enough.
 const PORTS_MAX: usize = 8;
+/// How long the apps of one deployment may take to listen, and the time between two attempts to connect.
+const START_LIMIT: Duration = Duration::from_secs(30);
+const START_PAUSE: Duration = Duration::from_millis(250);
 
-/// Connects to the TCP ports of one running task of the app `id`.
+/// What connections to the TCP ports of one running task have shown.
+#[derive(Default)]
+struct Probe {
+    /// The port in the container, if it is another, and that of the host.
+    closed: Vec<(Option<u64>, u16)>,
+    is_any_open: bool,
+}
+
+/// Waits until each app without a health check listens on one of its ports, since only then does its address answer.
+///
+/// # Errors
+/// A task has failed meanwhile. Its last output was printed.
+pub async fn await_start(cluster: &Cluster, ids: &[String]) -> Result<(), Failure> {
+    let deadline = Instant::now() + START_LIMIT;
+    let all = join_all(ids.iter().map(|id| await_listening(cluster, id, deadline)));
+    with_progress("waiting for the ports", all).await.into_iter().collect()
+}
+
+/// Nothing tells of a port that opens, so this connects again and again.
+async fn await_listening(cluster: &Cluster, id: &str, deadline: Instant) -> Result<(), Failure> {
+    let marathon = Api::marathon(&cluster.marathon);
+    let mut app = read(&marathon, id).await;
+    let earlier_failure = app["lastTaskFailure"]["taskId"].clone();
+    let mut found = probe(&marathon, &app).await;
+    if found.closed.is_empty() || items(&app["healthChecks"]).next().is_some() {
+        return Ok(());
+    }
+    while !found.is_any_open && Instant::now() < deadline {
+        sleep(START_PAUSE).await;
+        app = read(&marathon, id).await;
+        let failure = &app["lastTaskFailure"];
+        if failure["taskId"].is_string() && failure["taskId"] != earlier_failure {
+            super::why::quote_failed(cluster, &[id.to_owned()], text(&app["version"])).await;
+            let cause = text(&failure["message"]);
+            return Err(Failure::new(format!("{id} has failed before it listened: {cause}"))
+                .hint(format!("`meros logs {id}` has all its output")));
+        }
+        found = probe(&marathon, &app).await;
+    }
+    if !found.is_any_open {
+        warn(id, &app, &found);
+    }
+    Ok(())
+}
+
 pub(super) async fn warn_of_closed_ports(marathon: &Api, id: &str) {
-    let answer: Value = marathon.get(&super::path(id)).await.unwrap_or_default();
-    let app = &answer["app"];
+    let app = read(marathon, id).await;
+    warn(id, &app, &probe(marathon, &app).await);
+}
+
+async fn read(marathon: &Api, id: &str) -> Value {
+    let mut answer: Value = marathon.get(&super::path(id)).await.unwrap_or_default();
+    answer["app"].take()
+}
+
+async fn probe(marathon: &Api, app: &Value) -> Probe {
     let Some(task) = items(&app["tasks"]).find(|task| task["state"] == "TASK_RUNNING") else {
-        return;
+        return Probe::default();
     };
     let host = text(&task["host"]);
     // The agent's loopback address means nothing on another machine.
     if is_loopback(host) && !is_loopback(host_of(&marathon.address())) {
-        return;
+        return Probe::default();
     }
     let mappings = items(&app["container"]["portMappings"]).filter(|it| !it["hostPort"].is_null());
     let ports = mappings.chain(items(&app["portDefinitions"])).zip(items(&task["ports"]));
@@ -39,9 +98,15 @@ pub(super) async fn warn_of_closed_ports(marathon: &Api, id: &str) {
         let host = host.to_owned();
         probes.spawn(async move { is_closed(&host, outer).await.then_some((mapped, outer)) });
     }
-    let mut closed = Vec::from_iter(probes.join_all().await.into_iter().flatten());
+    let results = probes.join_all().await;
+    let is_any_open = results.iter().any(Option::is_none);
+    let mut closed = Vec::from_iter(results.into_iter().flatten());
     closed.sort_unstable();
-    for (mapped, outer) in closed {
+    Probe { closed, is_any_open }
+}
+
+fn warn(id: &str, app: &Value, probe: &Probe) {
+    for &(mapped, outer) in &probe.closed {
         let remedy = match mapped {
             Some(_) if app["labels"][ROUTES].is_string() => {
                 "name the port that the image listens on: --domain NAME:PORT"

@@ -8,7 +8,7 @@ pub mod deployments;
 pub mod from_options;
 pub mod groups;
 mod list;
-mod listening;
+pub mod listening;
 mod orphans;
 mod placement;
 pub mod pods;

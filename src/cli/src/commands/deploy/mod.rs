@@ -6,6 +6,7 @@ mod single_app;
 use std::path::PathBuf;
 
 use meros_cli_apps::app::change::Change;
+use meros_cli_apps::app::listening;
 use meros_cli_images::build::{Inputs, Options, dockerfile_in};
 use meros_cli_shared::client::addresses::BatchAddress;
 use meros_cli_shared::failure::Failure;
@@ -68,6 +69,7 @@ pub(crate) async fn run(mut flags: Flags) -> Result<(), Failure> {
         _ => deploy_project(flags).await?,
     };
     if shows_addresses {
+        listening::await_start(&change.cluster, &apps).await?;
         addresses::print(&change.cluster, &apps).await;
     }
     Ok(())
