@@ -6,9 +6,11 @@ import json
 import os
 import shlex
 import shutil
+import unittest
 from pathlib import Path
 
 from cluster import MEROS, PORT, ROOT, kill, long_test, wait_for
+from test_hosts import OPTIONS
 from test_images import WithMember
 from test_setup import eventually, meros
 
@@ -60,6 +62,31 @@ class TwoExecutors(pymesos.Scheduler):
 framework = {"name": "pool", "user": "root", "principal": "pool", "failover_timeout": 600, "checkpoint": True}
 pymesos.MesosSchedulerDriver(TwoExecutors(), framework, os.environ["MESOS_MASTER"]).run()
 """
+# Like any program for an open cluster, it names no principal.
+KEEPER = """
+import os, pymesos
+
+class Keeper(pymesos.Scheduler):
+    has_reserved = False
+
+    def resourceOffers(self, driver, offers):
+        for offer in offers:
+            own = [it for it in offer["resources"] if it.get("role") == "shop"]
+            if own:
+                driver.acceptOffers(offer["id"], [{"type": "UNRESERVE", "unreserve": {"resources": own}}], {"refuse_seconds": 0})
+                self.freeing = offer["agent_id"]
+            elif offer["agent_id"] == getattr(self, "freeing", None):
+                print("reserved and freed")
+                return driver.stop()
+            elif self.has_reserved:
+                driver.declineOffer(offer["id"], {"refuse_seconds": 0.2})
+            else:
+                cpus = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 0.1}, "role": "shop", "reservation": {}}
+                driver.acceptOffers(offer["id"], [{"type": "RESERVE", "reserve": {"resources": [cpus]}}], {"refuse_seconds": 0})
+                self.has_reserved = True
+
+pymesos.MesosSchedulerDriver(Keeper(), {"name": "keeper", "user": "root", "role": "shop"}, os.environ["MESOS_MASTER"]).run()
+"""
 
 
 def task_of_executor(name, **container):
@@ -86,6 +113,7 @@ class OldClients(WithMember):
             self.check_who_may_use_the_proxy()
             self.check_executors_in_images()
             self.check_executor_on_the_host()
+            self.check_reservations()
 
     def check_marathon_and_chronos(self):
         self.member(f"proxy -- {PYTHON} {self.write('clients.py', CLIENTS)}")
@@ -143,6 +171,37 @@ class OldClients(WithMember):
         eventually(self.one, f"{MEROS} namespace update shop --allow host")
         line = f"MASTER=$MESOS_MASTER exec {PYTHON} -B {PYMESOS}/framework.py '{PYTHON} -B {PYMESOS}/executor.py'"
         self.member(f"proxy -- sh -c {shlex.quote(line)}")
+
+    def check_reservations(self):
+        script = self.write("keeper.py", KEEPER)
+        self.assertIn("reserved and freed", self.member(f"proxy -- timeout 60 {PYTHON} {script}"))
+
+    @unittest.skipUnless(shutil.which("dockerd"), "needs Docker")
+    def test_in_docker_an_executor_needs_no_token_and_a_task_has_its_identity(self):
+        with self.logs_on_failure():
+            self.one.start("daemon", "dockerd --data-root /var/lib/meros/.host/docker")
+            eventually(self.one, "docker info")
+            self.init(self.one, f"{OPTIONS} --agent-flag containerizers=mesos,docker")
+            meros(self.one, "namespace create shop")
+            token = meros(self.one, "token create owner -n shop --policy admin").strip()
+            member = f"env MEROS_TOKEN={token} {MEROS}"
+            self.laptop, script = self.one, self.lan.folder / "pool.py"
+            script.write_text(SCHEDULER)
+            docker = {"type": "DOCKER", "docker": {"image": "busybox", "network": "BRIDGE"}}
+            tasks = [task_of_executor("first"), task_of_executor("other")]
+            for task in tasks:
+                task["executor"]["container"] = docker
+            tasks[1]["executor"]["command"]["value"] = EXECUTOR.replace("call other", "call first")
+            self.one.start("scheduler", f"{member} proxy -- {PYTHON} {script} {shlex.quote(json.dumps(tasks))}")
+            wait_for("the executors", lambda: [it["state"] for it in self.statuses().values()] == ["TASK_RUNNING"] * 2)
+            self.assertEqual(len(self.one.run("docker ps --quiet").split()), 2)
+            for name in ("first", "other"):
+                eventually(self.one, f"{member} logs {name} | grep '403 Forbidden'")
+
+            self.one.run(f"{member} identity create ci --policy viewer; {member} app run --name idle --task-identity ci busybox sleep 999")
+            self.assertEqual(len(self.one.run("docker ps --quiet").split()), 3)
+            own = json.loads(self.one.run(f"{member} exec idle -- cat /run/meros/context.json"))["token"]
+            self.assertIn("shop/ci", self.one.run(f"MEROS_TOKEN={own} {MEROS} auth whoami"))
 
     @long_test
     def test_toil_runs_the_merge_sort_of_its_documentation(self):

@@ -261,8 +261,7 @@ impl Core for Master {
                 out.effect(Effect::Reply { to: reply, answer });
             }
             Input::OperatorChange { caller, reply, agent, operation } => {
-                let principal = caller.principal.as_deref();
-                self.operator_change(now, reply, principal, &agent, &operation, out);
+                self.operator_change(now, reply, &caller, &agent, &operation, out);
             }
             Input::Whitelist { hosts } => {
                 self.allocator.handle(now, AllocatorInput::Whitelisted { hosts });

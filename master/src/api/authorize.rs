@@ -1,6 +1,6 @@
 //! Authorizes operations on resources.
 
-use meros_access::{Guard, not_authorized};
+use meros_access::{Guard, Subject, not_authorized};
 use meros_master_core::Operation;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
@@ -23,8 +23,13 @@ pub(crate) fn refusal(guard: &Guard, caller: &Caller, operation: &Operation) -> 
     let is_reserve = matches!(operation, Operation::Reserve(_));
     let mut reserved =
         named.source.iter().filter(|resource| is_reserve && !resource.is_unreserved());
-    let taken = reserved
-        .find(|resource| !guard.permits(caller, Action::UnreserveResources, reserver_of(resource)));
+    let taken = reserved.find(|resource| {
+        !guard.permits(
+            caller,
+            Action::UnreserveResources,
+            owner_of(caller, resource, reserver_of(resource)),
+        )
+    });
     if let Some(taken) = taken {
         let role = taken.reserved_role().map_or("*", |role| role.as_str());
         return Some(not_authorized(
@@ -34,8 +39,8 @@ pub(crate) fn refusal(guard: &Guard, caller: &Caller, operation: &Operation) -> 
     }
     let refused = resources.iter().find(|resource| {
         let object = match action {
-            Action::UnreserveResources => reserver_of(resource),
-            Action::DestroyVolume => creator_of(resource),
+            Action::UnreserveResources => owner_of(caller, resource, reserver_of(resource)),
+            Action::DestroyVolume => owner_of(caller, resource, creator_of(resource)),
             _ => resource.reserved_role().map_or(Object::Any, |role| Object::Role(role.as_str())),
         };
         !guard.permits(caller, action, object)
@@ -60,13 +65,20 @@ pub(crate) fn reject_unauthorized(guard: &Guard, caller: &Caller, operations: &m
     }
 }
 
-/// The principal whose reservation would be removed.
-fn reserver_of(resource: &Resource) -> Object<'_> {
-    let last = resource.reservations().last();
-    last.and_then(|one| one.principal.as_deref()).map_or(Object::Any, Object::Principal)
+/// What names no principal belongs to its role, as far as tokens are concerned. ACLs know only principals.
+fn owner_of<'a>(caller: &Caller, resource: &'a Resource, principal: Option<&'a str>) -> Object<'a> {
+    let role = resource.reserved_role().filter(|_| Subject::of(caller).is_some());
+    principal
+        .map(Object::Principal)
+        .or(role.map(|it| Object::Role(it.as_str())))
+        .unwrap_or(Object::Any)
 }
 
-fn creator_of(volume: &Resource) -> Object<'_> {
-    let persistence = volume.disk().and_then(|disk| disk.persistence.as_ref());
-    persistence.and_then(|one| one.principal.as_deref()).map_or(Object::Any, Object::Principal)
+/// The principal whose reservation would be removed.
+fn reserver_of(resource: &Resource) -> Option<&str> {
+    resource.reservations().last()?.principal.as_deref()
+}
+
+fn creator_of(volume: &Resource) -> Option<&str> {
+    volume.disk()?.persistence.as_ref()?.principal.as_deref()
 }

@@ -30,6 +30,8 @@ pub(crate) struct Framework {
     pub(crate) connection: Connection,
     /// The newest SUBSCRIBE attempt.
     pub(crate) subscribed_by: Option<Attempt>,
+    /// It has subscribed with a token of the cluster, and so may not know its principal.
+    pub(crate) has_token: bool,
     /// What that has sent, if its user or checkpointing was ignored.
     pub(crate) ignored: Option<Box<FrameworkSpec>>,
     /// An agent has sent an update while it wasn't connected.
@@ -90,6 +92,7 @@ impl Framework {
             spec: Arc::new(spec),
             connection: Connection::Recovered,
             subscribed_by: None,
+            has_token: false,
             ignored: None,
             has_missed_updates: false,
             registered: now,

@@ -33,7 +33,8 @@ impl Master {
             return out.effect(Effect::CloseStream { stream });
         }
         // Only the masters' own users have claims, and those that may not claim frameworks are members.
-        let is_new_member = known.is_none() && !may_claim && !caller.claims.is_empty();
+        let has_token = !caller.claims.is_empty();
+        let is_new_member = known.is_none() && !may_claim && has_token;
         let spec = framework.map(|spec| FrameworkSpec {
             principal: spec.principal.clone().or(caller.principal),
             ..spec
@@ -67,6 +68,9 @@ impl Master {
         });
         let is_new = !self.frameworks.by_id.contains_key(&id);
         let (index, again) = self.add_or_update(now, &id, spec, attempt, out);
+        if let Some(framework) = self.frameworks.all.get_mut(index) {
+            framework.has_token = has_token;
+        }
         self.connect(now, index, stream, stream_id, again, out);
         self.publish_framework(index, is_new, out);
     }

@@ -4,6 +4,7 @@
 //! Offers that contain the needed resources are rescinded, but no more than necessary.
 
 use bytes::Bytes;
+use meros_proto::caller::Caller;
 use meros_proto::ids::AgentId;
 use meros_proto::resources::{Conversion, Resources};
 use meros_proto::time::Now;
@@ -21,12 +22,12 @@ impl Master {
         &mut self,
         now: Now,
         reply: ReplyTo,
-        principal: Option<&str>,
+        caller: &Caller,
         agent: &AgentId,
         operation: &Operation,
         out: &mut Out,
     ) {
-        let changed = self.change_on(now, principal, agent, operation, out);
+        let changed = self.change_on(now, caller, agent, operation, out);
         let answer = changed.map_or_else(Answer::Refused, |()| Answer::Accepted);
         out.effect(Effect::Reply { to: reply, answer });
     }
@@ -34,7 +35,7 @@ impl Master {
     fn change_on(
         &mut self,
         now: Now,
-        principal: Option<&str>,
+        caller: &Caller,
         id: &AgentId,
         operation: &Operation,
         out: &mut Out,
@@ -46,7 +47,8 @@ impl Master {
         else {
             return Err(Refusal::Invalid("No agent found with specified ID".to_owned()));
         };
-        let context = OperationContext { principal, role: None, agent: spec, used };
+        let (principal, is_of_token) = (caller.principal.as_deref(), !caller.claims.is_empty());
+        let context = OperationContext { principal, is_of_token, role: None, agent: spec, used };
         let invalid = |why: String| {
             Refusal::Invalid(format!("Invalid {} operation: {why}", operation.name()))
         };

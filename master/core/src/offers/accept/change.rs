@@ -23,6 +23,8 @@ use crate::{Master, Out};
 pub(crate) struct OperationContext<'a> {
     /// The caller's principal, if it is authenticated.
     pub(crate) principal: Option<&'a str>,
+    /// That is the principal of a token, which a program that was written for an open cluster leaves out.
+    pub(crate) is_of_token: bool,
     /// The role of the offers; `None` for an operator's call, which uses no offers.
     pub(crate) role: Option<&'a Role>,
     /// The agent of the resources.
@@ -127,6 +129,7 @@ impl OperationContext<'_> {
         given: Option<&str>,
     ) -> Result<(), ChangeError> {
         match self.principal {
+            Some(_) if self.is_of_token && given.is_none() => Ok(()),
             Some(own) if given != Some(own) => Err(ChangeError::Principal {
                 own: own.to_owned(),
                 what,
@@ -207,6 +210,7 @@ impl Master {
         let principal = framework.spec.principal.as_deref();
         let context = OperationContext {
             principal,
+            is_of_token: framework.has_token,
             role: Some(&pool.role),
             agent: &agent.spec,
             used: &agent.used,
