@@ -8,7 +8,7 @@ use futures_util::future::{BoxFuture, join_all};
 use meros_plugin_api::secret_resolver::{Lookup, ResolveError, SecretResolver};
 use meros_runtime::spawn::spawn;
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,6 +22,13 @@ use crate::supervision::{
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CALLS_AT_ONCE: usize = 8;
+/// With the defaults that the frameworks add. `tests/e2e/plugins/contract.rs` compares them.
+const DEFINITIONS: [(&str, &str); 4] = [
+    ("app", include_str!("samples/app.json")),
+    ("pod", include_str!("samples/pod.json")),
+    ("job", include_str!("samples/job.json")),
+    ("kind-of-a-later-release", r#"{"id": "test"}"#),
+];
 
 /// A test's result. The error says what was wrong.
 pub type Outcome = Result<(), String>;
@@ -200,17 +207,8 @@ impl Run<'_> {
     }
 
     async fn admission(&mut self, plugin: &Plugin) {
-        let (sizes, command) = (json!({"cpus": 0.1, "mem": 32}), "sleep 1");
-        let container =
-            json!({"name": "a", "resources": sizes, "exec": {"command": {"shell": command}}});
-        let app = json!({"id": "/test", "cmd": command, "cpus": 0.1, "mem": 32, "instances": 1, "labels": {}});
-        let task = json!({"cmd": command, "cpus": 0.1, "mem": 32});
-        for (kind, definition) in [
-            ("app", app),
-            ("pod", json!({"id": "/test", "containers": [container]})),
-            ("job", json!({"id": "test", "api": "native", "labels": {}, "task": task})),
-            ("kind-of-a-later-release", json!({"id": "test"})),
-        ] {
+        for (kind, sample) in DEFINITIONS {
+            let definition = serde_json::from_str(sample).expect("the samples are JSON");
             let outcome = settles(plugin, kind, definition).await;
             self.note(&format!("admission: {kind}: answers, and changes it at most once"), outcome);
         }

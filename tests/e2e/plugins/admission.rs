@@ -15,7 +15,7 @@ use crate::marathon::sleeper;
 
 const MARATHON: &str = "/v2/plugins";
 
-async fn start(home: Home, arguments: &[&str]) -> (Roles, Role) {
+pub(super) async fn start(home: Home, arguments: &[&str]) -> (Roles, Role) {
     let master = Role::start(&home, "master", &["--work-dir", &home.join("master")]).await;
     let roles = Roles { agents: Vec::new(), master, home };
     let line = ["--state", "file", "--plugins-dir", &roles.home.join("plugins")];

@@ -68,6 +68,8 @@ def resolve(request, context):
 
 def admit(request, context):
     definition = json.loads(request.definition)
+    if not request.previous:
+        (HOME / f"{request.kind}.json").write_text(request.definition)
     labels = definition.setdefault("labels", {})
     wish = labels.get("wish")
     hang_if(wish == "hang")
