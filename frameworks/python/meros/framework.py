@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 
 from .constraints import Constraint, fields_of
 from .context import DEFAULT_NAMESPACE, Context, Json
-from .group import Group, Member
+from .group import Group, Member, Survey
 from .homes import Homes
 from .offer import Offer
 from .scheduler import ENDED, Scheduler
@@ -23,6 +23,8 @@ from .task import BRIDGE, HOST, Task
 
 # Most tasks get an ordinary offer within so many seconds, and need no hold.
 _DEMAND_AFTER = 1.0
+# Each launch may change which agents suit a group. Testing all of them that often would cost O(cluster) per task.
+_SURVEY_INTERVAL = 1.0
 # Keeps a call below the masters' limit.
 _TASKS_IN_OFFER_MAX = 256
 _GROUP_NAME = "[a-z0-9-]{1,63}", "1 to 63 of a-z, 0-9 and -"
@@ -258,14 +260,24 @@ class Framework(Scheduler):
         elif now - group.waits_since >= _DEMAND_AFTER and (demand := self._demand_of(group, task, now)) != self._demands.get(group.name):
             self.demand(demand)
 
-    def _demand_of(self, group: Group, task: Task, now: float) -> Json:
-        demand = {"id": group.name, "count": group.waiting, "scalars": task.needs, "delayed": group.is_delayed(now)}
+    def _survey(self, group: Group, task: Task, now: float) -> Survey:
+        """The agents that suit the task, as found at most a second ago."""
+        if (survey := group.survey) and survey.task == task and now < survey.expires:
+            if not survey.is_reused:
+                survey.is_reused = True
+                self._look_again(group, survey.expires - now)
+            return survey
         suits = self._test_for(group, task)
         unsuited = [agent_id for agent_id, agent in self._agents.items() if not suits(agent)]
-        if len(unsuited) * 2 > len(self._agents):
-            demand |= {"only_agents": True, "agents": sorted(self._agents.keys() - set(unsuited))}
-        else:
-            demand["agents"] = unsuited
+        only_agents = len(unsuited) * 2 > len(self._agents)
+        agents = sorted(self._agents.keys() - set(unsuited)) if only_agents else unsuited
+        group.survey = Survey(task, now + _SURVEY_INTERVAL, agents, only_agents)
+        return group.survey
+
+    def _demand_of(self, group: Group, task: Task, now: float) -> Json:
+        demand = {"id": group.name, "count": group.waiting, "scalars": task.needs, "delayed": group.is_delayed(now)}
+        survey = self._survey(group, task, now)
+        demand |= {"only_agents": survey.only_agents, "agents": survey.agents}
         # Where a launch changes which agents suit, one hold on each agent is enough.
         compares = any(Constraint.parse(it).compares for it in task.constraints)
         return demand | {"priority_class": task.priority_class or "", "max_per_agent": int(compares)}

@@ -30,6 +30,17 @@ class Member:
 
 
 @dataclass
+class Survey:
+    """The agents that suit a task, in the form that a demand has."""
+
+    task: Task
+    expires: float
+    agents: list[str]
+    only_agents: bool
+    is_reused: bool = False
+
+
+@dataclass
 class Group:
     name: str
     task: Task | None = None
@@ -44,6 +55,7 @@ class Group:
     delay: float = 0
     delayed_since: float = float("-inf")
     waits_since: float | None = None
+    survey: Survey | None = None
 
     @property
     def waiting(self) -> int:

@@ -56,6 +56,8 @@ class Task:
     """The name of one of the cluster's volumes for each path."""
     networks: Sequence[str] = ()
     """Networks of the cluster, or only `bridge` or `host`. Default for an image: the namespace's default network."""
+    aliases: Sequence[str] = ()
+    """Its names in DNS, beside that of its group."""
     constraints: Sequence[str] = ()
     """As in Marathon: `hostname:UNIQUE`, `rack:LIKE:r[12]`."""
     check: Check | None = None
@@ -70,7 +72,7 @@ class Task:
         # The masters would refuse the whole call that launches it, with all other tasks.
         _check_types(self, _is_text, "a text", "image", "identity", "priority_class", "user")
         _check_types(self, lambda it: _is_text(it) or _are_texts(it), "a text or a list of texts", "command")
-        _check_types(self, _are_texts, "a list of texts", "networks", "constraints")
+        _check_types(self, _are_texts, "a list of texts", "networks", "aliases", "constraints")
         _check_types(self, _maps_texts, "a dict of texts", "env", "secrets", "volumes", "labels")
         _check_types(self, _is_amount, "a number from 0", "cpus", "mem", "disk", "stop_grace")
         _check_types(self, lambda it: isinstance(it, Check), "a Check", "check")
@@ -94,6 +96,8 @@ class Task:
         if container := self._container(self.networks or [default_network if self.image else HOST]):
             info["container"] = container
         labels = {**self.labels, "MEROS_TASK_IDENTITY": self.identity, "MEROS_PRIORITY_CLASS": self.priority_class}
+        if self.aliases:
+            labels["MEROS_DNS_ALIASES"] = ",".join(self.aliases)
         if any(value is not None for value in labels.values()):
             info["labels"] = {"labels": [{"key": key, "value": value} for key, value in labels.items() if value is not None]}
         if self.check:

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use meros_proto::containers::DEFAULT_BRIDGE;
 use meros_proto::ids::{AgentId, TaskId};
-use meros_proto::labels::{CLUSTER_NETWORK, PRIORITY_CLASS, TASK_IDENTITY};
+use meros_proto::labels::{CLUSTER_NETWORK, DNS_ALIASES, PRIORITY_CLASS, TASK_IDENTITY};
 use meros_proto::resources::{ParseError, ReservationFormat, Resources, Role};
 use meros_proto::v1;
 use meros_proto::v1::container_info::{DockerInfo, Type, docker_info};
@@ -166,6 +166,13 @@ impl Task {
         self
     }
 
+    /// Gives it one more name in DNS, beside that of its group.
+    #[must_use]
+    pub fn alias(self, name: &str) -> Self {
+        let earlier = self.value_of(DNS_ALIASES).map(|it| format!("{it},")).unwrap_or_default();
+        self.label(DNS_ALIASES, &(earlier + name))
+    }
+
     /// Limits where a [`Framework`](crate::framework::Framework) places it.
     #[must_use]
     pub fn constraint(mut self, constraint: Constraint) -> Self {
@@ -259,8 +266,12 @@ impl Task {
     }
 
     pub(crate) fn class(&self) -> &str {
+        self.value_of(PRIORITY_CLASS).unwrap_or_default()
+    }
+
+    fn value_of(&self, label: &str) -> Option<&str> {
         let mut labels = self.info.labels.iter().flat_map(|it| &it.labels);
-        labels.find(|it| it.key() == PRIORITY_CLASS).map_or("", |it| it.value())
+        labels.find(|it| it.key() == label).map(v1::Label::value)
     }
 
     /// The names of its volumes of the cluster.

@@ -34,6 +34,15 @@ pub(super) struct Member {
     pub(super) is_killed: bool,
 }
 
+/// The agents that suit a task, in the form that a demand has.
+#[derive(Debug, Clone)]
+pub(super) struct Survey {
+    pub(super) shape: Arc<Shape>,
+    pub(super) expires: Instant,
+    pub(super) agents: Vec<String>,
+    pub(super) only_agents: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Group {
     /// `None`: the plan hasn't named it, so its tasks stay.
@@ -41,6 +50,7 @@ pub(super) struct Group {
     pub(super) wanted: usize,
     pub(super) members: BTreeMap<TaskId, Member>,
     pub(super) waits_since: Option<Instant>,
+    pub(super) survey: Option<Survey>,
     queue: BTreeMap<u64, (String, Arc<Shape>)>,
     places_in_queue: HashMap<String, u64>,
     by_key: HashMap<String, TaskId>,

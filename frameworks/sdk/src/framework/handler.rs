@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::agents::Agents;
-use super::group::{Group, Member, Shape};
+use super::group::{Member, Shape, Survey};
 use super::homes::Homes;
 use super::plan::{Plan, names_in, new_id};
 use super::{Change, Planner};
@@ -25,6 +25,8 @@ use crate::scheduler::{Cluster, Handler, HandlerResult, Waker, is_over};
 pub(super) const REVIVE_INTERVAL: Duration = Duration::from_millis(100);
 /// Most tasks get an ordinary offer within this time, and need no hold.
 const DEMAND_AFTER: Duration = Duration::from_secs(1);
+/// Each launch may change which agents suit a group. Testing all of them that often would cost O(cluster) per task.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
 /// A planner that hangs would keep the leadership for ever.
 const PLANNER_TIMEOUT: Duration = Duration::from_secs(60);
 const KILL_INTERVAL: Duration = Duration::from_secs(5);
@@ -113,8 +115,7 @@ impl<'a, P: Planner> Planned<'a, P> {
         for time in group.delayed_until(now).into_iter().chain((due > now).then_some(due)) {
             self.timers.insert((time, Timer::LookAt(name.to_owned())));
         }
-        let demand =
-            (due <= now).then(|| self.demand_of(name, &self.plan.groups[name], &shape, now));
+        let demand = (due <= now).then(|| self.demand_of(name, &shape, now));
         if self.waiting.insert(name.to_owned(), demand.clone()).flatten() != demand
             && let Some(demand) = demand
         {
@@ -122,19 +123,39 @@ impl<'a, P: Planner> Planned<'a, P> {
         }
     }
 
-    fn demand_of(&self, name: &str, group: &Group, shape: &Shape, now: Instant) -> Demand {
+    /// The agents that suit a group's next task, as found at most [`SURVEY_INTERVAL`] ago.
+    fn survey(&mut self, name: &str, shape: &Arc<Shape>, now: Instant) -> Survey {
+        let group = self.plan.group(name);
+        let last = group.survey.as_ref().filter(|it| it.shape == *shape && now < it.expires);
+        if let Some(survey) = last {
+            self.timers.insert((survey.expires, Timer::LookAt(name.to_owned())));
+            return survey.clone();
+        }
+        let (suited, others): (Vec<_>, Vec<_>) = {
+            let suits = self.agents.test_for(group, &shape.task);
+            self.agents.ids().partition(|id| suits(id))
+        };
+        let only_agents = suited.len() < others.len();
+        let agents =
+            if only_agents { suited } else { others }.iter().map(ToString::to_string).collect();
+        let survey = Survey {
+            shape: Arc::clone(shape),
+            expires: now + SURVEY_INTERVAL,
+            agents,
+            only_agents,
+        };
+        group.survey.insert(survey).clone()
+    }
+
+    fn demand_of(&mut self, name: &str, shape: &Arc<Shape>, now: Instant) -> Demand {
+        let Survey { agents, only_agents, .. } = self.survey(name, shape, now);
+        let group = &self.plan.groups[name];
         let count = u32::try_from(group.waiting()).unwrap_or(u32::MAX);
         let Demand(demand) =
             Demand::new(name, count, &shape.needs).priority_class(shape.task.class());
-        let suits = self.agents.test_for(group, &shape.task);
-        let (suited, others): (Vec<_>, Vec<_>) = self.agents.ids().partition(|id| suits(id));
-        let only_agents = suited.len() < others.len();
         Demand(extension::Demand {
             role: self.role.clone(),
-            agents: if only_agents { suited } else { others }
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
+            agents,
             only_agents,
             delayed: group.delayed_until(now).is_some(),
             // A launch may change which agents suit.
