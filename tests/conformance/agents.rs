@@ -16,7 +16,7 @@ async fn an_agent_that_leaves_takes_its_offers_and_tasks_along() {
     }
     for encoding in [Encoding::Json, Encoding::Protobuf] {
         let mut roles = Roles::start(1).await;
-        let client = Client { master: roles.master.api.address, encoding };
+        let client = Client { master: roles.master.api.address, encoding, is_secure: false };
         let mut scheduler = client.subscribe(json!({})).await;
         let offer = scheduler.offer().await;
         scheduler.accepted(launch(&offer, &[task("t", &offer, "sleep 100", json!({}))])).await;
@@ -45,7 +45,7 @@ async fn tasks_without_checkpoints_are_lost_with_their_agent_and_killed_when_it_
     }
     for encoding in [Encoding::Json, Encoding::Protobuf] {
         let mut roles = Roles::start(1).await;
-        let client = Client { master: roles.master.api.address, encoding };
+        let client = Client { master: roles.master.api.address, encoding, is_secure: false };
         let mut scheduler = client.subscribe(json!({"failover_timeout": 1000})).await;
         let offer = scheduler.offer().await;
         scheduler.accepted(launch(&offer, &[task("t", &offer, "sleep 1000", json!({}))])).await;

@@ -12,8 +12,10 @@ async fn executor_calls_are_posts_with_a_content_type() {
     rule(1, async |client| {
         let hosted = Hosted::launch(client, &["t"], json!({}), json!({})).await;
         let agent = hosted.caller.agent;
-        let get =
-            format!("GET /api/v1/executor HTTP/1.1\r\nHost: {agent}\r\nConnection: close\r\n\r\n");
+        let token = hosted.caller.authorization();
+        let get = format!(
+            "GET /api/v1/executor HTTP/1.1\r\nHost: {agent}\r\n{token}Connection: close\r\n\r\n"
+        );
         let answer = exchange(agent, get.as_bytes()).await;
         assert_eq!((answer.status, header(&answer.head, "Allow")), (405, Some("POST")));
         let own = format!("Content-Type: {}\r\n", client.encoding);
@@ -23,7 +25,7 @@ async fn executor_calls_are_posts_with_a_content_type() {
             (&own, b"\xff\xff", 400),
             (&own, b"", 400),
         ] {
-            let answer = exchange(agent, &request(agent, headers, body)).await;
+            let answer = exchange(agent, &request(agent, &format!("{token}{headers}"), body)).await;
             assert_eq!(answer.status, refused, "{headers:?} {body:?}: {answer:?}");
         }
         let subscribe = json!({"type": "SUBSCRIBE", "subscribe": {}});
@@ -50,6 +52,11 @@ async fn executor_calls_need_a_subscribed_executor() {
             (known.clone(), 403, "Executor is not subscribed"),
         ] {
             let answer = caller.call(message.clone()).await;
+            // A token is good only for its own executor.
+            if client.is_secure && status == 400 {
+                assert_eq!(answer.status, 403, "{answer:?}");
+                continue;
+            }
             assert_eq!((answer.status, answer.body.contains(why)), (status, true), "{answer:?}");
             // The agent doesn't look up the executor.
             assert_eq!(caller.call(json!({"type": "HEARTBEAT"})).await.status, 202);

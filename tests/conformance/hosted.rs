@@ -39,10 +39,18 @@ impl Hosted {
             encoding: client.encoding,
             framework: scheduler.framework.clone(),
             id: "runner".to_owned(),
+            token: None,
         };
-        let hosted = Self { scheduler, offer, caller, info: with(info, executor) };
+        let mut hosted = Self { scheduler, offer, caller, info: with(info, executor) };
         let offer = hosted.offer.clone();
         hosted.launch_more(&offer, ids).await;
+        if client.is_secure {
+            let environment = hosted.file("environment").await;
+            let token = environment
+                .lines()
+                .find_map(|it| it.strip_prefix("MESOS_EXECUTOR_AUTHENTICATION_TOKEN="));
+            hosted.caller.token = token.map(str::to_owned);
+        }
         until("an executor that the agent knows", async || {
             // Its calls are refused until it subscribes, but with another reason.
             let answer =
@@ -91,7 +99,8 @@ impl Hosted {
     pub(crate) async fn file(&self, name: &str) -> String {
         let folder = format!("/framework/{}/executor/runner/latest", self.caller.framework);
         let path = format!("/files/read?offset=0&path={folder}/{name}");
-        let agent = Api::new(self.caller.agent);
+        let proxied = std::env::var("MESOS_AGENT").map(|it| Api::at(&it));
+        let agent = proxied.unwrap_or_else(|_| Api::new(self.caller.agent));
         until(name, async || {
             let read = agent.send(meros_sdk::http::Method::GET, &path, "").await;
             let data = if read.status == 200 { read.json()["data"].clone() } else { Value::Null };

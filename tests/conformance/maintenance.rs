@@ -25,7 +25,7 @@ async fn frameworks_on_a_machine_with_scheduled_maintenance_get_inverse_offers()
     }
     for encoding in [Encoding::Json, Encoding::Protobuf] {
         let roles = Roles::start(1).await;
-        let client = Client { master: roles.master.api.address, encoding };
+        let client = Client { master: roles.master.api.address, encoding, is_secure: false };
         let constraint = json!({
             "selector": {"pseudoattribute_type": "HOSTNAME"}, "predicate": {"exists": {}},
         });

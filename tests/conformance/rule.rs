@@ -17,6 +17,8 @@ const REFUSALS: &[&str] = &["refused the subscription of"];
 pub(crate) struct Client {
     pub(crate) master: SocketAddr,
     pub(crate) encoding: Encoding,
+    /// The master is behind `meros proxy --agent`, which sets `MESOS_AGENT`, and the cluster wants tokens.
+    pub(crate) is_secure: bool,
 }
 
 /// Checks a rule in both encodings, each with a new master and this number of agents, or with the
@@ -27,12 +29,13 @@ pub(crate) async fn rule(agents: usize, check: impl AsyncFn(Client)) {
         println!("in {encoding}:");
         if let Ok(master) = std::env::var("MESOS_MASTER") {
             let master = master.parse().expect("MESOS_MASTER is an address and a port");
-            check(Client { master, encoding }).await;
+            let is_secure = std::env::var_os("MESOS_AGENT").is_some();
+            check(Client { master, encoding, is_secure }).await;
             continue;
         }
         // On a shared master, the first offer could lack what the previous framework still holds.
         let roles = Roles::start(agents).await;
-        check(Client { master: roles.master.api.address, encoding }).await;
+        check(Client { master: roles.master.api.address, encoding, is_secure: false }).await;
         roles.stop_allowing(REFUSALS).await;
     }
 }

@@ -14,7 +14,7 @@ async fn a_new_framework_gets_its_id_and_a_heartbeat_at_once() {
         assert!(!scheduler.framework.is_empty());
         assert_eq!(scheduler.subscribed["heartbeat_interval_seconds"].as_f64(), Some(15.0));
         let info = &scheduler.subscribed["master_info"];
-        assert_eq!(info["port"], client.master.port());
+        assert_eq!(info["port"], if client.is_secure { 5050 } else { client.master.port() });
         // pymesos compares it with integers.
         let version: Vec<_> = text(&info["version"]).split('.').map(str::parse::<u32>).collect();
         assert!(version.len() == 3 && version.iter().all(Result::is_ok), "{info}");

@@ -62,6 +62,10 @@ async fn an_invalid_framework_update_is_refused_and_changes_nothing() {
             json!({"role": "b"}),
             json!({"id": {"value": "another"}}),
         ] {
+            // The principal of a token takes the place of any other.
+            if client.is_secure && fields["principal"].is_string() {
+                continue;
+            }
             let mut call = update(&scheduler, in_roles(&["b"]));
             let info = &mut call["update_framework"]["framework_info"];
             *info = with(info.clone(), fields.clone());

@@ -293,6 +293,7 @@ async fn a_custom_executor_gets_the_task_of_its_app() {
         encoding: Encoding::Json,
         framework: words[0].into(),
         id: words[1].into(),
+        token: None,
     };
     let mut executor = caller.subscribe(&[], &[]).await;
     executor.event("LAUNCH").await;

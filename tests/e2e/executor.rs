@@ -19,6 +19,8 @@ pub(crate) struct Caller {
     pub(crate) encoding: Encoding,
     pub(crate) framework: String,
     pub(crate) id: String,
+    /// For an agent that authenticates executors.
+    pub(crate) token: Option<String>,
 }
 
 impl Caller {
@@ -33,7 +35,12 @@ impl Caller {
         call["executor_id"] = json!({"value": self.id});
         let encoding = self.encoding;
         let headers = format!("Accept: {accept}\r\nContent-Type: {encoding}\r\n");
-        request(self.agent, &headers, &encoded(encoding, &call))
+        request(self.agent, &(self.authorization() + &headers), &encoded(encoding, &call))
+    }
+
+    /// The header with its token as a complete line, or nothing.
+    pub(crate) fn authorization(&self) -> String {
+        self.token.as_ref().map(|it| format!("Authorization: Bearer {it}\r\n")).unwrap_or_default()
     }
 
     /// Subscribes with unacknowledged TaskInfos and updates; the latter come from
@@ -79,7 +86,7 @@ impl Executor {
         updates: &[Value],
     ) -> Self {
         let (framework, id) = (framework.to_owned(), id.to_owned());
-        let caller = Caller { agent, encoding: Encoding::Json, framework, id };
+        let caller = Caller { agent, encoding: Encoding::Json, framework, id, token: None };
         caller.subscribe(tasks, updates).await
     }
 

@@ -1,4 +1,4 @@
-"""The scheduler API's rules and client libraries of tests/conformance, through `meros proxy` on a cluster made by `meros init`."""
+"""The suites of tests/conformance, through `meros proxy` on clusters made by `meros init`."""
 
 from __future__ import annotations
 
@@ -6,36 +6,38 @@ import os
 import shlex
 from pathlib import Path
 
-from cluster import MEROS, ROOT, SETUP, long_test
-from test_hosts import WithDatabase
+from cluster import MEROS, ROOT, SETUP, long_test, wait_until_ready
+from hosts import shell
+from test_hosts import OPTIONS, WithDatabase
 from test_setup import meros
 
 CONFORMANCE = ROOT / "tests/conformance"
 PYTHON = f"{os.environ['MEROS_TEST_OLD_CLIENTS']} -B"
 NODE = f"env NODE_PATH={os.environ.get('MEROS_TEST_NODE_PATH')} node"
 EXECUTOR = shlex.quote(f"{PYTHON} {CONFORMANCE}/pymesos/executor.py")
-ONLY_WHEN_OPEN = [
-    # They call as an executor from outside its container.
-    "executor_calls::",
-    "executor_events::",
-    # Their reservations name no principal, which a framework with a credential has to.
-    "operations::",
-    # It expects the master's port to be the one that it has asked, which is the proxy's.
-    "a_new_framework_gets_its_id_and_a_heartbeat_at_once",
-    # It expects a refusal of another principal, which a token's takes the place of.
-    "an_invalid_framework_update_is_refused_and_changes_nothing",
-]
+# These rules are about flags of the roles, or stop them. So they start their own, whichever cluster is given.
+WITH_OWN_ROLES = ("access::", "tokens::", "watching::", "master::a_log_file", "master::agents_that_have_not_returned", "every_rule")
+
+
+def program(suite):
+    built = [it for it in Path(MEROS).parent.glob(f"deps/{suite}-*") if not it.suffix]
+    return max(built, key=lambda it: it.stat().st_mtime)
+
+
+def python_of(suite):
+    return f"{shell(f'{CONFORMANCE}/{suite}/run --python').strip()} -B"
 
 
 @long_test
 class Conformance(WithDatabase):
-    def run_client(self, line):
-        shared = self.lan.folder / "shared"
+    def run_client(self, line, host=None):
+        host, shared = host or self.one, self.lan.folder / "shared"
         shared.mkdir(exist_ok=True)
         shared.chmod(0o777)
         self.lan.folder.chmod(0o755)
         control = f"CLUSTER={shared} SUPERVISOR=$(cat /run/{SETUP}.pid) CLUSTER_CONTROL={CONFORMANCE}/control-init"
-        meros(self.one, f"proxy -- sh -c {shlex.quote(f'{control} MASTER=$MESOS_MASTER timeout 600 {line} >&2')}")
+        script = f"umask 0; {control} MEROS={MEROS} TASK_IP=0.0.0.0 MASTER=$MESOS_MASTER timeout 600 {line} >&2"
+        meros(host, f"proxy --agent {host.address} -- sh -c {shlex.quote(script)}")
 
     def test_client_libraries_outlast_crashes_of_master_and_agent(self):
         with self.logs_on_failure():
@@ -44,9 +46,42 @@ class Conformance(WithDatabase):
             self.run_client(f"{PYTHON} {CONFORMANCE}/avmesos/framework.py")
             self.run_client(f"{NODE} {CONFORMANCE}/mesos-framework/framework.js {EXECUTOR}")
 
-    def test_the_rules_of_the_scheduler_api_hold(self):
-        programs = [it for it in Path(MEROS).parent.glob("deps/conformance-*") if not it.suffix]
+    def test_the_tools_for_marathon_chronos_metronome_and_metrics_work(self):
         with self.logs_on_failure():
             self.init(self.one)
-            newest = max(programs, key=lambda it: it.stat().st_mtime)
-            self.run_client(f"{newest} --test-threads 1 {' '.join(f'--skip {it}' for it in ONLY_WHEN_OPEN)}")
+            self.run_client(f"{python_of('operators/pypi')} {CONFORMANCE}/operators/pypi/metrics.py $MESOS_MASTER $MESOS_AGENT")
+            self.run_client(f"{python_of('marathon-tools')} {CONFORMANCE}/marathon-tools/tools.py")
+            self.run_client(f"{python_of('batch')} {CONFORMANCE}/batch/clients.py")
+
+    def test_an_operator_gets_through_the_day_with_curl(self):
+        with self.logs_on_failure():
+            for_agents, _ = self.init(self.one)
+            self.two.enable(SETUP, f"{MEROS} join {for_agents} {OPTIONS}")
+            wait_until_ready(self.two)
+            self.run_client(f"{CONFORMANCE}/operators/day {MEROS}")
+
+    def test_the_rules_of_the_scheduler_and_executor_apis_hold(self):
+        with self.logs_on_failure():
+            self.init(self.one)
+            self.run_client(f"{program('conformance')} --test-threads 1")
+
+    def test_the_rules_of_the_operator_apis_hold(self):
+        listed = shell(f"{program('operators')} --list --format terse").splitlines()
+        rules = [it.removesuffix(": test") for it in listed if not it.startswith(WITH_OWN_ROLES)]
+        self.assertGreater(len(rules), 20)
+        # Orders change a cluster, so each rule gets a new one.
+        for number, rule in enumerate(rules, start=10):
+            with self.subTest(rule):
+                host = self.lan.add(f"host-{number}", number)
+                try:
+                    self.init(host, f"{OPTIONS} --no-gateway --agent-flag attributes=rack:a")
+                    self.remove_frameworks(host)
+                    self.run_client(f"{program('operators')} --exact {rule}", host)
+                finally:
+                    host.switch_off()
+
+    def remove_frameworks(self, host):
+        supervisor = f"$(cat /run/{SETUP}.pid)"
+        host.run(f"kill -STOP {supervisor}; pkill -KILL --parent {supervisor} --full ' (marathon|batch)$'")
+        for name in ("marathon", "batch"):
+            meros(host, f"framework remove {name} --yes")

@@ -26,7 +26,7 @@ def marathon_deploy(*arguments: str) -> None:
 def put(metric: str) -> None:
     app = {
         "id": "/web",
-        "args": [os.environ["MEROS"], "serve", "--ip", "127.0.0.1", "--text", metric],
+        "args": [os.environ["MEROS"], "serve", "--ip", os.environ.get("TASK_IP", "127.0.0.1"), "--text", metric],
         "cpus": 0.1,
         "mem": 64,
         "labels": {"prometheus.metrics.enabled": "true"},

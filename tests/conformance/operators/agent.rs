@@ -2,21 +2,21 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::Roles;
 use crate::http::{list, text};
 use crate::operator::{ENCODINGS, Operator};
 use crate::scheduler::{Scheduler, user};
+use crate::subject::Subject;
 use crate::wait::until;
 
-async fn scheduler(roles: &Roles) -> Scheduler {
+async fn scheduler(cluster: &Subject) -> Scheduler {
     let info = json!({"user": user(), "name": "operators"});
-    Scheduler::subscribe(roles.master.api.address, info).await
+    Scheduler::subscribe(cluster.master.address, info).await
 }
 
 #[tokio::test]
 async fn an_agent_lists_its_tasks_by_their_progress() {
-    let roles = Roles::start(1).await;
-    let mut scheduler = scheduler(&roles).await;
+    let cluster = Subject::start(1).await;
+    let mut scheduler = scheduler(&cluster).await;
     let offer = scheduler.offer().await;
     scheduler.launch(&offer, "over", "exit 0").await;
     scheduler.status_of("TASK_FINISHED").await;
@@ -24,7 +24,7 @@ async fn an_agent_lists_its_tasks_by_their_progress() {
     scheduler.launch(&offer, "running", "exec sleep 1000").await;
     scheduler.status_of("TASK_RUNNING").await;
     for encoding in ENCODINGS {
-        let agent = Operator::of_agent(roles.agents[0].api.address, encoding);
+        let agent = Operator::of_agent(cluster.agents[0].address, encoding);
         assert_eq!(agent.get("GET_HEALTH").await, json!({"healthy": true}));
         assert_eq!(agent.get("GET_VERSION").await["version_info"]["version"], "1.11.0");
         assert!(!list(&agent.get("GET_FLAGS").await["flags"]).is_empty());
@@ -55,17 +55,17 @@ async fn an_agent_lists_its_tasks_by_their_progress() {
         }
     }
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn what_a_container_uses_is_measured() {
-    let roles = Roles::start(1).await;
-    let mut scheduler = scheduler(&roles).await;
+    let cluster = Subject::start(1).await;
+    let mut scheduler = scheduler(&cluster).await;
     let offer = scheduler.offer().await;
     scheduler.launch(&offer, "busy", "while :; do :; done").await;
     scheduler.status_of("TASK_RUNNING").await;
-    let api = &roles.agents[0].api;
+    let api = &cluster.agents[0];
     let used = |statistics: &Value| statistics["cpus_user_time_secs"].as_f64().unwrap_or(0.0);
     let first = until("time on a CPU", async || {
         let all = api.get("/monitor/statistics").await;
@@ -97,13 +97,13 @@ async fn what_a_container_uses_is_measured() {
     let listed = api.get("/containers").await;
     assert!(used(&listed[0]["statistics"]) > 0.0 && listed[0]["status"].is_object(), "{listed}");
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn an_agent_shows_its_drain_state_until_it_is_empty() {
-    let roles = Roles::start(1).await;
-    let mut scheduler = scheduler(&roles).await;
+    let cluster = Subject::start(1).await;
+    let mut scheduler = scheduler(&cluster).await;
     let offer = scheduler.offer().await;
     // The task ends when the test has seen enough.
     let scalar = |name: &str, value: f64| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
@@ -117,11 +117,11 @@ async fn an_agent_shows_its_drain_state_until_it_is_empty() {
     let accept = json!({"offer_ids": [offer["id"]], "operations": [operation]});
     scheduler.accepted(json!({"type": "ACCEPT", "accept": accept})).await;
     scheduler.status_of("TASK_RUNNING").await;
-    let api = &roles.agents[0].api;
+    let api = &cluster.agents[0];
     let grace = json!({"seconds": 300});
     let drain = json!({"agent_id": offer["agent_id"], "max_grace_period": grace});
     let call = json!({"type": "DRAIN_AGENT", "drain_agent": drain});
-    let master = Operator::of_master(roles.master.api.address, ENCODINGS[0]);
+    let master = Operator::of_master(cluster.master.address, ENCODINGS[0]);
     assert_eq!(master.call(&call).await.status, 200);
     let config =
         json!({"max_grace_period": {"nanoseconds": 300_000_000_000_u64}, "mark_gone": false});
@@ -146,19 +146,19 @@ async fn an_agent_shows_its_drain_state_until_it_is_empty() {
     })
     .await;
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_sandbox_is_listed_and_read() {
-    let roles = Roles::start(1).await;
-    let mut scheduler = scheduler(&roles).await;
+    let cluster = Subject::start(1).await;
+    let mut scheduler = scheduler(&cluster).await;
     let offer = scheduler.offer().await;
     scheduler.launch(&offer, "t", "echo 0123456789; exec sleep 1000").await;
     scheduler.status_of("TASK_RUNNING").await;
     let path = format!("/framework/{}/executor/t/latest", scheduler.framework);
     for encoding in ENCODINGS {
-        let agent = Operator::of_agent(roles.agents[0].api.address, encoding);
+        let agent = Operator::of_agent(cluster.agents[0].address, encoding);
         let call = json!({"type": "LIST_FILES", "list_files": {"path": path}});
         let listed = agent.ask("LIST_FILES", &call).await;
         let stdout = list(&listed["file_infos"]);
@@ -180,5 +180,5 @@ async fn a_sandbox_is_listed_and_read() {
         assert_eq!(part, json!({"size": 11, "data": "MjM0"}));
     }
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }

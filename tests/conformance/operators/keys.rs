@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::Roles;
 use crate::http::{Api, list, text};
 use crate::scheduler::{Scheduler, user};
+use crate::subject::Subject;
 use crate::wait::until;
 
 /// The fields of every object with resources.
@@ -48,14 +48,12 @@ async fn one(api: &Api, path: &str, kind: &str) -> Value {
 }
 
 /// A cluster that runs a task with all fields that tools read.
-async fn with_a_task() -> (Roles, Scheduler) {
-    let mut roles = Roles::start(0).await;
-    let agent = roles.agent(1, &["--attributes", "rack:a"]).await;
-    roles.agents.push(agent);
+async fn with_a_task() -> (Subject, Scheduler) {
+    let cluster = Subject::start(1).await;
     let info = json!({
         "user": user(), "name": "keys", "roles": ["web"], "capabilities": [{"type": "MULTI_ROLE"}],
     });
-    let mut scheduler = Scheduler::subscribe(roles.master.api.address, info).await;
+    let mut scheduler = Scheduler::subscribe(cluster.master.address, info).await;
     let offer = scheduler.offer().await;
     let scalar = |name: &str, value: f64| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let task = json!({
@@ -71,13 +69,13 @@ async fn with_a_task() -> (Roles, Scheduler) {
     });
     scheduler.accepted(json!({"type": "ACCEPT", "accept": accept})).await;
     scheduler.status_of("TASK_RUNNING").await;
-    (roles, scheduler)
+    (cluster, scheduler)
 }
 
 #[tokio::test]
 async fn a_masters_older_endpoints_have_the_fields_that_tools_read() {
-    let (roles, scheduler) = with_a_task().await;
-    let api = &roles.master.api;
+    let (cluster, scheduler) = with_a_task().await;
+    let api = &cluster.master;
     let state = api.get("/state").await;
     has(&state, STATE);
     assert_eq!(state["capabilities"], json!(["AGENT_DRAINING", "QUOTA_V2"]));
@@ -86,7 +84,8 @@ async fn a_masters_older_endpoints_have_the_fields_that_tools_read() {
     has(framework, WHOLE_FRAMEWORK);
     has(agent, AGENT);
     has(&agent["resources"], RESOURCES);
-    let ports = roles.home.ports.for_tasks(&roles.home.join("agent-1"));
+    let own = cluster.own.as_ref().map(|it| it.home.ports.for_tasks(&it.home.join("agent-1")));
+    let ports = own.unwrap_or(31_000..=32_000);
     assert_eq!(agent["resources"]["ports"], format!("[{}-{}]", ports.start(), ports.end()));
     has(&framework["tasks"][0], TASK);
     has(&one(api, "/tasks", "tasks").await, TASK);
@@ -111,13 +110,13 @@ async fn a_masters_older_endpoints_have_the_fields_that_tools_read() {
     has(web, "weight quota/guarantee quota/limit quota/consumed resources/cpus allocated/cpus");
     has(web, "offered/cpus reserved/cpus frameworks/0");
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn an_agents_older_endpoints_have_the_fields_that_tools_read() {
-    let (roles, scheduler) = with_a_task().await;
-    let api = &roles.agents[0].api;
+    let (cluster, scheduler) = with_a_task().await;
+    let api = &cluster.agents[0];
     let state = api.get("/state").await;
     has(
         &state,
@@ -143,16 +142,16 @@ async fn an_agents_older_endpoints_have_the_fields_that_tools_read() {
     assert!(statistics["disk_used_bytes"].as_u64() < Some(1 << 20), "{statistics}");
     assert!(statistics.get("net_rx_bytes").is_none(), "it is on its host's network: {statistics}");
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn tasks_are_listed_by_age_and_in_pages() {
-    let (roles, mut scheduler) = with_a_task().await;
+    let (cluster, mut scheduler) = with_a_task().await;
     let offer = scheduler.offer().await;
     scheduler.launch(&offer, "u", "exit 0").await;
     scheduler.status_of("TASK_FINISHED").await;
-    let api = &roles.master.api;
+    let api = &cluster.master;
     for (query, wanted) in [
         ("", &["u", "t"][..]),
         ("?order=asc", &["t", "u"]),
@@ -168,5 +167,5 @@ async fn tasks_are_listed_by_age_and_in_pages() {
         assert_eq!(ids, wanted, "{query}");
     }
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }

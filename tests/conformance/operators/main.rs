@@ -27,6 +27,7 @@ mod wait;
 
 mod operator;
 mod recorded;
+mod subject;
 
 mod agent;
 mod keys;

@@ -9,6 +9,7 @@ use crate::http::{list, text};
 use crate::leftovers::cgroups_of;
 use crate::operator::{ENCODINGS, Operator};
 use crate::scheduler::{Scheduler, user};
+use crate::subject::Subject;
 use crate::wait::until;
 
 /// A framework whose tasks run as the current user.
@@ -18,9 +19,9 @@ fn framework() -> Value {
 
 #[tokio::test]
 async fn a_master_describes_itself() {
-    let roles = Roles::start(0).await;
+    let cluster = Subject::start(0).await;
     for encoding in ENCODINGS {
-        let master = Operator::of_master(roles.master.api.address, encoding);
+        let master = Operator::of_master(cluster.master.address, encoding);
         assert_eq!(master.get("GET_HEALTH").await, json!({"healthy": true}));
         let version = master.get("GET_VERSION").await;
         assert_eq!(version["version_info"]["version"], "1.11.0");
@@ -28,13 +29,13 @@ async fn a_master_describes_itself() {
         let has = |name: &str| list(&flags["flags"]).iter().any(|flag| flag["name"] == name);
         assert!(has("work_dir") && has("port"), "{flags}");
         let told = master.get("GET_MASTER").await;
-        assert_eq!(told["master_info"]["port"], json!(roles.master.api.address.port()), "{told}");
+        assert_eq!(told["master_info"]["port"], json!(cluster.master_port()), "{told}");
         assert!(told["start_time"].as_f64() > Some(1e9) && told["elected_time"].is_number());
         let metrics = master.get("GET_METRICS").await;
         let elected = list(&metrics["metrics"]).iter().find(|one| one["name"] == "master/elected");
         assert_eq!(elected.map(|one| &one["value"]), Some(&json!(1.0)), "{metrics}");
     }
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
@@ -88,15 +89,15 @@ async fn a_log_file_is_listed_and_read() {
 
 #[tokio::test]
 async fn get_state_equals_the_reads_of_its_parts() {
-    let roles = Roles::start(1).await;
-    let mut scheduler = Scheduler::subscribe(roles.master.api.address, framework()).await;
+    let cluster = Subject::start(1).await;
+    let mut scheduler = Scheduler::subscribe(cluster.master.address, framework()).await;
     let offer = scheduler.offer().await;
     // The rest of the agent would be offered again between two reads.
     scheduler.accepted(json!({"type": "SUPPRESS"})).await;
     scheduler.launch(&offer, "t", "exec sleep 1000").await;
     scheduler.status_of("TASK_RUNNING").await;
     for encoding in ENCODINGS {
-        let master = Operator::of_master(roles.master.api.address, encoding);
+        let master = Operator::of_master(cluster.master.address, encoding);
         let state = master.get("GET_STATE").await;
         for part in ["GET_TASKS", "GET_EXECUTORS", "GET_AGENTS"] {
             let alone = master.get(part).await;
@@ -113,16 +114,16 @@ async fn get_state_equals_the_reads_of_its_parts() {
         assert_eq!(list(&master.get("GET_OPERATIONS").await["operations"]).len(), 0);
     }
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn an_operation_is_listed_until_its_end_is_acknowledged() {
-    let roles = Roles::start(1).await;
+    let cluster = Subject::start(1).await;
     let mut info = framework();
     info["roles"] = json!(["web"]);
     info["capabilities"] = json!([{"type": "MULTI_ROLE"}, {"type": "RESERVATION_REFINEMENT"}]);
-    let mut scheduler = Scheduler::subscribe(roles.master.api.address, info).await;
+    let mut scheduler = Scheduler::subscribe(cluster.master.address, info).await;
     let offer = scheduler.offer().await;
     let reserved = json!({
         "name": "cpus", "type": "SCALAR", "scalar": {"value": 1},
@@ -135,7 +136,7 @@ async fn an_operation_is_listed_until_its_end_is_acknowledged() {
     let told = scheduler.event("UPDATE_OPERATION_STATUS").await;
     let status = &told["update_operation_status"]["status"];
     for encoding in ENCODINGS {
-        let master = Operator::of_master(roles.master.api.address, encoding);
+        let master = Operator::of_master(cluster.master.address, encoding);
         let listed = master.get("GET_OPERATIONS").await;
         let listed = &listed["operations"][0];
         assert_eq!(listed["latest_status"]["operation_id"]["value"], "op", "{listed}");
@@ -145,7 +146,7 @@ async fn an_operation_is_listed_until_its_end_is_acknowledged() {
         let reserved = &listed["info"]["reserve"]["resources"][0];
         assert_eq!(reserved["reservations"][0]["role"], "web", "{listed}");
         assert_eq!(listed["statuses"], json!([listed["latest_status"]]));
-        let agent = Operator::of_agent(roles.agents[0].api.address, encoding);
+        let agent = Operator::of_agent(cluster.agents[0].address, encoding);
         let known = agent.get("GET_OPERATIONS").await;
         for field in ["framework_id", "agent_id", "info", "uuid"] {
             assert_eq!(known["operations"][0][field], listed[field], "{known}");
@@ -158,24 +159,24 @@ async fn an_operation_is_listed_until_its_end_is_acknowledged() {
         "type": "ACKNOWLEDGE_OPERATION_STATUS", "acknowledge_operation_status": acknowledge,
     });
     scheduler.accepted(call).await;
-    let master = Operator::of_master(roles.master.api.address, ENCODINGS[0]);
+    let master = Operator::of_master(cluster.master.address, ENCODINGS[0]);
     until("no operation", async || {
         let listed = master.get("GET_OPERATIONS").await;
         if list(&listed["operations"]).is_empty() { Ok(()) } else { Err(listed) }
     })
     .await;
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn the_log_level_is_shown_and_set_for_a_while() {
-    let roles = Roles::start(1).await;
+    let cluster = Subject::start(1).await;
     let level = async |operator: Operator| operator.get("GET_LOGGING_LEVEL").await["level"].clone();
     for encoding in ENCODINGS {
         for operator in [
-            Operator::of_master(roles.master.api.address, encoding),
-            Operator::of_agent(roles.agents[0].api.address, encoding),
+            Operator::of_master(cluster.master.address, encoding),
+            Operator::of_agent(cluster.agents[0].address, encoding),
         ] {
             let set = |level: u64, nanoseconds: i64| {
                 let set = json!({"level": level, "duration": {"nanoseconds": nanoseconds}});
@@ -198,35 +199,35 @@ async fn the_log_level_is_shown_and_set_for_a_while() {
         }
     }
     let path = "/logging/toggle?level=1&duration=1hrs";
-    assert_eq!(roles.master.api.send(Method::GET, path, "").await.status, 200);
-    let master = Operator::of_master(roles.master.api.address, ENCODINGS[0]);
+    assert_eq!(cluster.master.send(Method::GET, path, "").await.status, 200);
+    let master = Operator::of_master(cluster.master.address, ENCODINGS[0]);
     assert_eq!(level(master).await, 1);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn weights_are_those_that_were_set_last() {
-    let roles = Roles::start(0).await;
+    let cluster = Subject::start(0).await;
     for encoding in ENCODINGS {
-        let master = Operator::of_master(roles.master.api.address, encoding);
+        let master = Operator::of_master(cluster.master.address, encoding);
         let weights = [("eng", 2.5), ("eng/web", 1.0)];
         let infos = weights.map(|(role, weight)| json!({"role": role, "weight": weight}));
         let call = json!({"type": "UPDATE_WEIGHTS", "update_weights": {"weight_infos": infos}});
         assert_eq!(master.call(&call).await.status, 200);
         let told = master.get("GET_WEIGHTS").await;
         assert_eq!(told["weight_infos"], json!([{"role": "eng", "weight": 2.5}]));
-        assert_eq!(roles.master.api.get("/weights").await, json!([{"role": "eng", "weight": 2.5}]));
-        let back = roles.master.api.put("/weights", &json!([{"role": "eng", "weight": 1}])).await;
+        assert_eq!(cluster.master.get("/weights").await, json!([{"role": "eng", "weight": 2.5}]));
+        let back = cluster.master.put("/weights", &json!([{"role": "eng", "weight": 1}])).await;
         assert_eq!(back.status, 200);
-        assert_eq!(roles.master.api.get("/weights").await, json!([]));
+        assert_eq!(cluster.master.get("/weights").await, json!([]));
     }
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn answers_use_an_accepted_encoding() {
-    let roles = Roles::start(0).await;
-    let master = Operator::of_master(roles.master.api.address, ENCODINGS[0]);
+    let cluster = Subject::start(0).await;
+    let master = Operator::of_master(cluster.master.address, ENCODINGS[0]);
     let health = json!({"type": "GET_HEALTH"});
     for (accept, status, media) in [
         ("", 200, "application/json"),
@@ -243,13 +244,13 @@ async fn answers_use_an_accepted_encoding() {
         let found = crate::raw_http::header(&answer.head, "Content-Type").unwrap_or_default();
         assert!(answer.status == status && found.starts_with(media), "{accept}: {answer:?}");
     }
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn executors_and_inverse_offers_are_listed() {
-    let roles = Roles::start(1).await;
-    let mut scheduler = Scheduler::subscribe(roles.master.api.address, framework()).await;
+    let cluster = Subject::start(1).await;
+    let mut scheduler = Scheduler::subscribe(cluster.master.address, framework()).await;
     let offer = scheduler.offer().await;
     let scalar = |name: &str, value: f64| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let resources = json!([scalar("cpus", 0.1), scalar("mem", 32.0), scalar("disk", 1.0)]);
@@ -273,11 +274,11 @@ async fn executors_and_inverse_offers_are_listed() {
     let call = json!({
         "type": "UPDATE_MAINTENANCE_SCHEDULE", "update_maintenance_schedule": schedule,
     });
-    let planner = Operator::of_master(roles.master.api.address, ENCODINGS[0]);
+    let planner = Operator::of_master(cluster.master.address, ENCODINGS[0]);
     assert_eq!(planner.call(&call).await.status, 200);
     scheduler.event("INVERSE_OFFERS").await;
     for encoding in ENCODINGS {
-        let master = Operator::of_master(roles.master.api.address, encoding);
+        let master = Operator::of_master(cluster.master.address, encoding);
         let executors = master.get("GET_EXECUTORS").await;
         let found = &executors["executors"][0];
         assert_eq!(found["executor_info"]["executor_id"]["value"], "e", "{executors}");
@@ -288,7 +289,7 @@ async fn executors_and_inverse_offers_are_listed() {
         assert_eq!(asked["unavailability"], start, "{frameworks}");
     }
     drop(scheduler);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]

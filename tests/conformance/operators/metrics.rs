@@ -3,8 +3,8 @@
 use meros_sdk::http::Method;
 use serde_json::Value;
 
-use crate::cluster::Roles;
 use crate::http::Api;
+use crate::subject::Subject;
 
 /// Metrics that dashboards and alerts for Mesos use.
 const OF_MASTER: &str = "master/elected master/uptime_secs master/slaves_active \
@@ -49,8 +49,8 @@ async fn has_all(api: &Api, keys: &str) -> Value {
 
 #[tokio::test]
 async fn every_metric_that_tools_read_exists() {
-    let roles = Roles::start(1).await;
-    let metrics = has_all(&roles.master.api, OF_MASTER).await;
+    let cluster = Subject::start(1).await;
+    let metrics = has_all(&cluster.master, OF_MASTER).await;
     assert_eq!(
         (&metrics["master/slaves_active"], &metrics["master/elected"]),
         (&1.0.into(), &1.0.into())
@@ -59,16 +59,16 @@ async fn every_metric_that_tools_read_exists() {
         metrics["registrar/state_store_ms/count"].as_f64() >= Some(1.0),
         "an agent was admitted"
     );
-    has_all(&roles.agents[0].api, OF_AGENT).await;
-    roles.stop().await;
+    has_all(&cluster.agents[0], OF_AGENT).await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn prometheus_gets_the_same_metrics_with_explanations() {
-    let roles = Roles::start(1).await;
+    let cluster = Subject::start(1).await;
     for (api, prefix, key, name) in [
-        (&roles.master.api, "master/", "master/slaves_active", "meros_master_slaves_active"),
-        (&roles.agents[0].api, "slave/", "slave/cpus_total", "meros_agent_cpus_total"),
+        (&cluster.master, "master/", "master/slaves_active", "meros_master_slaves_active"),
+        (&cluster.agents[0], "slave/", "slave/cpus_total", "meros_agent_cpus_total"),
     ] {
         let flat = api.get("/metrics/snapshot").await;
         let answer = api.send(Method::GET, "/metrics", "").await;
@@ -83,5 +83,5 @@ async fn prometheus_gets_the_same_metrics_with_explanations() {
         let own = flat.as_object().expect("an object").keys().filter(|key| key.starts_with(prefix));
         assert!(explained == typed && explained >= own.count() / 2, "{}", answer.text);
     }
-    roles.stop().await;
+    cluster.stop().await;
 }

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::Roles;
 use crate::http::{Api, list};
 use crate::operator::{ENCODINGS, Operator};
 use crate::scheduler::Scheduler;
+use crate::subject::Subject;
 
 fn resource(name: &str, value: f64, role: Option<&str>) -> Value {
     let mut resource = json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
@@ -22,7 +22,7 @@ fn volume(role: &str) -> Value {
     volume
 }
 
-/// The reserved CPUs and disk of the only agent, with their roles.
+/// The reserved CPUs and disk of the only agent, with their cluster.
 async fn reserved(api: &Api) -> Vec<(String, f64, f64)> {
     let agents = api.get("/slaves").await;
     let by_role = agents["slaves"][0]["reserved_resources"].as_object().cloned();
@@ -33,8 +33,8 @@ async fn reserved(api: &Api) -> Vec<(String, f64, f64)> {
 
 #[tokio::test]
 async fn resources_are_reserved_turned_into_volumes_and_freed() {
-    let roles = Roles::start(1).await;
-    let api = &roles.master.api;
+    let cluster = Subject::start(1).await;
+    let api = &cluster.master;
     let agent = api.get("/slaves").await["slaves"][0]["id"].clone();
     let held = |role: &str, cpus: f64, disk: f64| vec![(role.to_owned(), cpus, disk)];
     for encoding in ENCODINGS {
@@ -72,13 +72,13 @@ async fn resources_are_reserved_turned_into_volumes_and_freed() {
         assert_eq!(answer.status, 202, "{path}: {answer:?}");
         assert_eq!(reserved(api).await, left, "{path}");
     }
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_volume_is_made_larger_and_smaller() {
-    let roles = Roles::start(1).await;
-    let api = &roles.master.api;
+    let cluster = Subject::start(1).await;
+    let api = &cluster.master;
     let agent = api.get("/slaves").await["slaves"][0]["id"].clone();
     let size = async || {
         let agents = api.get("/slaves").await;
@@ -131,14 +131,14 @@ async fn a_volume_is_made_larger_and_smaller() {
             assert_eq!((answer.status, size().await), (status, left), "{call}: {answer:?}");
         }
     }
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn an_agent_is_offered_to_nobody_while_it_is_deactivated() {
-    let roles = Roles::start(1).await;
+    let cluster = Subject::start(1).await;
     for encoding in ENCODINGS {
-        let master = Operator::of_master(roles.master.api.address, encoding);
+        let master = Operator::of_master(cluster.master.address, encoding);
         let agent = async || master.get("GET_AGENTS").await["agents"][0].clone();
         let id = agent().await["agent_info"]["id"].clone();
         for (kind, status, is_deactivated) in [
@@ -154,13 +154,13 @@ async fn an_agent_is_offered_to_nobody_while_it_is_deactivated() {
             assert_eq!(found, (&json!(is_deactivated), &json!(!is_deactivated)), "{kind}: {told}");
         }
     }
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_framework_is_torn_down_once() {
-    let roles = Roles::start(0).await;
-    let api = &roles.master.api;
+    let cluster = Subject::start(0).await;
+    let api = &cluster.master;
     let framework = async || {
         let info = json!({"user": "nobody", "name": "gone", "failover_timeout": 1_000});
         Scheduler::subscribe(api.address, info).await
@@ -183,5 +183,5 @@ async fn a_framework_is_torn_down_once() {
         let answer = api.send(meros_sdk::http::Method::POST, "/master/teardown", &form).await;
         assert_eq!(answer.status, status, "{answer:?}");
     }
-    roles.stop().await;
+    cluster.stop().await;
 }

@@ -1,10 +1,10 @@
-//! Quotas: guarantees and limits of roles.
+//! Quotas: guarantees and limits of cluster.
 
 use serde_json::{Value, json};
 
-use crate::cluster::Roles;
 use crate::http::list;
 use crate::operator::{ENCODINGS, Operator};
+use crate::subject::Subject;
 
 fn update(role: &str, guarantees: &Value, limits: &Value, force: bool) -> Value {
     let config = json!({"role": role, "guarantees": guarantees, "limits": limits});
@@ -17,8 +17,8 @@ fn cpus(amount: f64) -> Value {
 
 #[tokio::test]
 async fn a_quota_is_kept_and_shown_until_it_is_taken_away() {
-    let roles = Roles::start(1).await;
-    let api = &roles.master.api;
+    let cluster = Subject::start(1).await;
+    let api = &cluster.master;
     for encoding in ENCODINGS {
         let master = Operator::of_master(api.address, encoding);
         let set = update("web", &cpus(2.0), &cpus(3.0), false);
@@ -39,14 +39,14 @@ async fn a_quota_is_kept_and_shown_until_it_is_taken_away() {
         assert_eq!(master.call(&update("web", &json!({}), &json!({}), false)).await.status, 200);
         assert_eq!(master.get("GET_QUOTA").await["status"], json!({}));
     }
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn what_the_cluster_cannot_keep_has_to_be_forced() {
-    let roles = Roles::start(1).await;
+    let cluster = Subject::start(1).await;
     for encoding in ENCODINGS {
-        let master = Operator::of_master(roles.master.api.address, encoding);
+        let master = Operator::of_master(cluster.master.address, encoding);
         let much = |force| update("web", &cpus(100.0), &json!({}), force);
         let refused = master.call(&much(false)).await;
         assert_eq!(refused.status, 400, "{refused:?}");
@@ -56,13 +56,13 @@ async fn what_the_cluster_cannot_keep_has_to_be_forced() {
         assert_eq!(master.call(&remove).await.status, 200);
         assert_eq!(master.call(&remove).await.status, 400, "there is none any more");
     }
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn the_older_endpoint_guarantees_what_it_limits_to() {
-    let roles = Roles::start(1).await;
-    let api = &roles.master.api;
+    let cluster = Subject::start(1).await;
+    let api = &cluster.master;
     let quota = |amount: f64, force: bool| {
         let guarantee = json!([{"name": "cpus", "type": "SCALAR", "scalar": {"value": amount}}]);
         json!({"role": "eng", "guarantee": guarantee, "force": force})
@@ -75,5 +75,5 @@ async fn the_older_endpoint_guarantees_what_it_limits_to() {
     assert_eq!(api.delete("/quota/eng").await.status, 200);
     assert_eq!(api.delete("/master/quota/eng").await.status, 400);
     assert_eq!(api.get("/quota").await, json!({}));
-    roles.stop().await;
+    cluster.stop().await;
 }

@@ -8,10 +8,10 @@ use meros_proto::wire::Encoding;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use crate::cluster::Roles;
 use crate::http::{list, text};
 use crate::operator::{Answer, Operator};
 use crate::recorded::Recorded;
+use crate::subject::Subject;
 
 /// Reads everything that operators can change.
 pub(crate) async fn read_everything(master: Operator) -> Vec<Value> {
@@ -232,8 +232,8 @@ fn said(answer: &Answer) -> &str {
 
 #[tokio::test]
 async fn invalid_calls_are_explained_and_change_nothing() {
-    let roles = Roles::start(1).await;
-    let master = Operator::of_master(roles.master.api.address, Encoding::Json);
+    let cluster = Subject::start(1).await;
+    let master = Operator::of_master(cluster.master.address, Encoding::Json);
     let before = read_everything(master).await;
     let agent = text(&before[0]["agents"][0]["agent_info"]["id"]["value"]).to_owned();
     let mut recorded = Recorded::default();
@@ -249,13 +249,13 @@ async fn invalid_calls_are_explained_and_change_nothing() {
     }
     assert_eq!(read_everything(master).await, before);
     recorded.assert_as_in("refused_calls.txt");
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn invalid_older_requests_are_explained_and_change_nothing() {
-    let roles = Roles::start(1).await;
-    let api = &roles.master.api;
+    let cluster = Subject::start(1).await;
+    let api = &cluster.master;
     let master = Operator::of_master(api.address, Encoding::Json);
     let before = read_everything(master).await;
     let agent = text(&before[0]["agents"][0]["agent_info"]["id"]["value"]).to_owned();
@@ -322,13 +322,13 @@ async fn invalid_older_requests_are_explained_and_change_nothing() {
     }
     assert_eq!(read_everything(master).await, before);
     recorded.assert_as_in("refused_requests.txt");
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn unsupported_calls_to_an_agent_are_refused_with_a_reason() {
-    let roles = Roles::start(1).await;
-    let api = &roles.agents[0].api;
+    let cluster = Subject::start(1).await;
+    let api = &cluster.agents[0];
     let agent = Operator::of_agent(api.address, Encoding::Json);
     let list_of = |path: &str| call("LIST_FILES", json!({"path": path}));
     let container = json!({"container_id": {"value": "c"}});
@@ -370,7 +370,7 @@ async fn unsupported_calls_to_an_agent_are_refused_with_a_reason() {
     recorded.assert_as_in("refused_by_agents.txt");
     assert_eq!(agent.get("GET_LOGGING_LEVEL").await, json!({"level": 0}));
     assert_eq!(list(&api.get("/monitor/statistics").await).len(), 0);
-    roles.stop().await;
+    cluster.stop().await;
 }
 
 /// Creates a request from a head and a body.
@@ -382,10 +382,10 @@ fn request(method: &str, headers: &str, body: &str) -> Vec<u8> {
 
 #[tokio::test]
 async fn an_operators_call_is_refused_for_its_first_error() {
-    let roles = Roles::start(1).await;
+    let cluster = Subject::start(1).await;
     let json = "Content-Type: application/json\r\n";
     let no_answer = "Content-Type: application/json\r\nAccept: text/html\r\n";
-    for api in [&roles.master.api, &roles.agents[0].api] {
+    for api in [&cluster.master, &cluster.agents[0]] {
         for (method, headers, body, status) in [
             ("GET", no_answer, "?", 405),
             ("POST", "Accept: text/html\r\n", "?", 400),
@@ -402,5 +402,5 @@ async fn an_operators_call_is_refused_for_its_first_error() {
             assert_eq!(allowed, (status == 405).then_some("POST"), "{answer:?}");
         }
     }
-    roles.stop().await;
+    cluster.stop().await;
 }

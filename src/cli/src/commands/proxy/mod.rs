@@ -13,6 +13,8 @@ use futures_util::future::join_all;
 use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::session::allow_many_connections;
+use meros_cli_shared::cluster::agents::Agents;
+use meros_cli_shared::cluster::which;
 use meros_cli_shared::failure::Failure;
 use meros_sdk::http::Method;
 use tokio::net::TcpListener;
@@ -33,6 +35,12 @@ pub(crate) struct Flags {
     /// That of Metronome's [default: 9000 if that is free]
     #[arg(long, value_name = "PORT")]
     metronome_port: Option<u16>,
+    /// Serve this agent's API too, at the address in MESOS_AGENT: its id, its end (S1) or its host name
+    #[arg(long)]
+    agent: Option<String>,
+    /// The local port of that [default: 5051 if that is free]
+    #[arg(long, value_name = "PORT", requires = "agent")]
+    agent_port: Option<u16>,
     /// Run this program, serve only it and its children, and end with it. It finds the addresses in MESOS_MASTER,
     /// MARATHON_URL, CHRONOS_URL and METRONOME_URL
     #[arg(last = true, value_name = "COMMAND")]
@@ -64,12 +72,16 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         chosen,
         upstream: upstream.without_timeout(),
     };
-    let ports = [
+    let mut ports = vec![
         port("MESOS_MASTER", "", 5050, flags.mesos_port, Api::master(master)),
         port("MARATHON_URL", "http://", 8080, flags.marathon_port, Api::marathon(marathon)),
         port("CHRONOS_URL", "http://", 4400, flags.chronos_port, flags.batch.api()),
         port("METRONOME_URL", "http://", 9000, flags.metronome_port, flags.batch.api()),
     ];
+    if let Some(name) = &flags.agent {
+        let agent = which::find(Agents::of(&Api::master(master)).await?.slaves, name)?;
+        ports.push(port("MESOS_AGENT", "", 5051, flags.agent_port, agent.api()));
+    }
     let clients = match flags.command.is_empty() {
         true => Clients::OwnUser,
         false => Clients::DescendantsOf(own_pid().cast_signed()),
