@@ -78,6 +78,10 @@ impl Running {
         })
     }
 
+    fn wait_for_words(&self, command: &[&str], words: &str) {
+        wait_for(words, || self.cluster.meros(command).contains(words).then_some(()));
+    }
+
     fn wait_for_demand(&self, group: &str, is_there: bool) {
         let is_listed = || self.cluster.meros(&["why", "test"]).contains(group);
         wait_for("the demand", || (is_listed() == is_there).then_some(()));
@@ -95,6 +99,7 @@ fn a_pool_follows_its_count_its_constraints_and_a_drain_and_says_what_waits() {
     running.want("spread", sleeper(&["hostname", "UNIQUE"]), 3);
     running.wait_for_places("spread", &["agent-0", "agent-1"]);
     running.wait_for_demand("spread", true);
+    running.wait_for_words(&["why", "spread"], "no agent meets its constraints");
     running.cluster.add_agent("rack:r1");
     running.wait_for_places("spread", &["agent-0", "agent-1", "agent-2"]);
 
@@ -135,6 +140,15 @@ fn more_tasks_than_fit_run_once_each_and_failures_back_off() {
     running.want("sick", Task::command("exec sleep 999").check(check), 1);
     running.wait_for_ends("sick", 3);
     assert!(began.elapsed() > Duration::from_secs(1 + 2));
+
+    running.want("broken", Task::command("echo no table; exit 3"), 1);
+    running.wait_for_ends("broken", 1);
+    running.wait_for_words(&["why", "broken"], "status 3");
+    running.wait_for_words(&["why", "broken"], "| no table");
+    let is_failing = |line: &str| line.starts_with("broken") && line.contains("failing");
+    wait_for("a report", || {
+        running.cluster.meros(&["status"]).lines().any(is_failing).then_some(())
+    });
 }
 
 #[test]

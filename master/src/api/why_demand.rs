@@ -65,6 +65,9 @@ fn demand(it: &DemandExplanation) -> offers::Demand {
         }
         DemandState::Blocked => ("BLOCKED", "no agent has room; it waits for tasks to end"),
         DemandState::Declined => ("DECLINED", "the framework declined what was held for it"),
+        DemandState::Impossible if it.demand.only_agents && it.named_agents == 0 => {
+            ("IMPOSSIBLE", "no agent meets its constraints, has its volumes and can run it")
+        }
         DemandState::Impossible => (
             "IMPOSSIBLE",
             "no agent both meets its constraints and has enough that isn't reserved for others",

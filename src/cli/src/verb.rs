@@ -196,7 +196,10 @@ pub fn run(line: &ArgMatches) -> ExitCode {
 }
 
 async fn choose_namespace(line: &ArgMatches) -> Result<(), Failure> {
-    let Some((noun, inner)) = line.subcommand().filter(|it| is_taken_by(it.0)) else {
+    let takes_it = |(noun, inner): &(&str, &ArgMatches)| {
+        is_taken_by(noun, inner.subcommand_name().unwrap_or_default())
+    };
+    let Some((noun, inner)) = line.subcommand().filter(takes_it) else {
         return Ok(());
     };
     let Some(name) = argument::<String>(line, OPTION).filter(|it| !it.is_empty()) else {

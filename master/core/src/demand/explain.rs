@@ -20,7 +20,9 @@ const PREEMPTIONS_MAX: usize = 100;
 #[derive(Debug, Clone, PartialEq)]
 pub struct DemandExplanation {
     pub id: Arc<str>,
+    /// Without its agents.
     pub demand: Demand,
+    pub named_agents: usize,
     pub priority: i32,
     pub preempts: bool,
     /// It names a class that doesn't exist or isn't for its role.
@@ -85,6 +87,7 @@ impl Demands {
             DemandExplanation {
                 id: Arc::clone(&entry.name),
                 demand: Demand { agents: Default::default(), ..demand.clone() },
+                named_agents: demand.agents.len(),
                 priority: entry.priority().value,
                 preempts: entry.priority().preempts,
                 lacks_class: demand.priority_class.as_deref().is_some_and(|it| !is_usable(it)),

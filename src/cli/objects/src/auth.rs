@@ -5,6 +5,7 @@ use meros_api::sessions::{Identity, Permission};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::session::encoded;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::Objects;
 use meros_cli_shared::output::format::Format;
@@ -31,7 +32,7 @@ pub enum Order {
     CanI {
         /// The right, as a 403 names it: view_apps, update_apps, access_sandboxes, drain_agents ...
         right: String,
-        /// An app's or job's id, a route, KIND/NAMESPACE/NAME of an object, or a namespace
+        /// An app's or job's id, a route, KIND/NAMESPACE/NAME of an object, or a namespace [default: the current one]
         object: Option<String>,
         #[command(flatten)]
         cluster: Cluster,
@@ -98,7 +99,7 @@ pub async fn run(order: Order) -> Result<(), Failure> {
         Order::RemoveProvider { names, cluster } => providers(&cluster).remove(&names).await,
         Order::Whoami { cluster, format } => whoami(&Api::master(&cluster.master), format).await,
         Order::CanI { right, object, cluster } => {
-            let object = encoded(&object.unwrap_or_default());
+            let object = encoded(object.as_deref().or(namespace::chosen()).unwrap_or_default());
             let path = format!("/auth/can-i?right={}&object={object}", encoded(&right));
             if Api::master(&cluster.master).get::<Permission>(&path).await?.allowed {
                 outln!("yes");
@@ -137,5 +138,6 @@ async fn whoami(master: &Api, format: Format) -> Result<(), Failure> {
         "policies   {}",
         escape(&list(me.grants).unwrap_or_else(|| "none; the ACLs decide".into()))
     );
+    outln!("namespace  {}", escape(namespace::name()));
     Ok(())
 }

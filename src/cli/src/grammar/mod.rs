@@ -91,8 +91,7 @@ pub fn assemble(mut root: Command) -> Command {
     }
     help::in_groups(root.mut_subcommands(|noun| {
         let others = other_names(noun.get_name()).unwrap_or_default();
-        let noun = with_verb_aliases(noun.aliases(others));
-        if namespace::is_taken_by(noun.get_name()) { namespace::add_option(noun) } else { noun }
+        namespace::add_to_noun(with_verb_aliases(noun.aliases(others)))
     }))
 }
 

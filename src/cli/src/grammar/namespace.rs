@@ -46,12 +46,34 @@ pub(crate) const FOR_OBJECTS: &[&str] = &[
     "diff",
 ];
 
-pub(crate) fn is_taken_by(noun: &str) -> bool {
-    FOR_WORKLOADS.contains(&noun) || FOR_OBJECTS.contains(&noun)
+/// The other verbs of these nouns concern the whole cluster.
+const FOR_SINGLE_VERBS: &[(&str, &str)] = &[
+    ("auth", "whoami"),
+    ("auth", "can-i"),
+    ("container", "list"),
+    ("domain", "grant"),
+    ("framework", "list"),
+];
+
+pub(crate) fn is_taken_by(noun: &str, verb: &str) -> bool {
+    FOR_WORKLOADS.contains(&noun)
+        || FOR_OBJECTS.contains(&noun)
+        || FOR_SINGLE_VERBS.contains(&(noun, verb))
+}
+
+/// Adds it to the verbs of `noun` that take it.
+pub(super) fn add_to_noun(noun: Command) -> Command {
+    let name = noun.get_name().to_owned();
+    if is_taken_by(&name, "") {
+        return add_option(noun);
+    }
+    noun.mut_subcommands(
+        |verb| if is_taken_by(&name, verb.get_name()) { add_option(verb) } else { verb },
+    )
 }
 
 /// Adds it to each verb that doesn't describe it itself.
-pub(super) fn add_option(command: Command) -> Command {
+fn add_option(command: Command) -> Command {
     if command.get_arguments().any(|it| it.get_id() == OPTION) {
         return command;
     }

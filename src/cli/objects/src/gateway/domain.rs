@@ -2,6 +2,7 @@
 
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::routes::Routes;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::Objects;
@@ -23,8 +24,9 @@ pub enum Order {
         /// Such as shop.example.com
         #[arg(value_parser = parse)]
         name: String,
-        /// The namespace that gets it
-        namespace: String,
+        /// The namespace that gets it [default: the current one]
+        #[arg(value_name = "NAMESPACE")]
+        owner: Option<String>,
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -55,7 +57,11 @@ pub async fn run(order: Order) -> Result<(), Failure> {
                 "no domains: an admin grants them with `meros domain grant`",
             );
         }
-        Order::Grant { name, namespace, cluster } => {
+        Order::Grant { name, owner, cluster } => {
+            let namespace = owner.as_deref().or(namespace::chosen()).ok_or_else(|| {
+                Failure::new("no namespace is named")
+                    .hint(format!("write `meros domain grant {name} NAMESPACE`"))
+            })?;
             grants(&cluster).put(&name, &json!({"spec": {"namespace": namespace}})).await?;
             outln!("{name} and the names below it belong to the namespace {namespace}");
             warn_of_routes(&cluster, &[name]).await;

@@ -2,8 +2,8 @@
 
 use meros_api::gateways::{BackendView, RouteView, View};
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::routes::{Routes, urls_of};
+use meros_cli_shared::cluster::{frameworks, namespace};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::{Place, namespace_of};
 use meros_cli_shared::output::table::Table;
@@ -135,10 +135,21 @@ async fn list(flags: &List) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The masters append its namespace to the name of a member's framework.
+async fn whole_name(master: &str, typed: String, namespace: &str) -> String {
+    if typed == frameworks::MARATHON || namespace == meros_objects::DEFAULT_NAMESPACE {
+        return typed;
+    }
+    let all: Value = Api::master(master).get(frameworks::WITHOUT_TASKS).await.unwrap_or_default();
+    let own = meros_namespaces::framework_name(&typed, namespace);
+    if frameworks::runs(&all, &typed) && !frameworks::runs(&all, &own) { typed } else { own }
+}
+
 async fn create(
     Create { name, mut backends, framework, rule, place }: Create,
 ) -> Result<(), Failure> {
     let (routes, master) = (place.objects(Route::KIND), &place.cluster.master);
+    let framework = whole_name(master, framework, place.namespace()).await;
     for backend in &mut backends {
         if framework == backend.framework {
             backend.app = namespace::app_id(&backend.app);

@@ -20,7 +20,7 @@ use crate::client::api::Api;
 use crate::client::outage::outlast;
 use crate::client::streams::Events;
 use crate::failure::Failure;
-use crate::output::table::{colours, painted};
+use crate::output::table::{colours, painted, state_in_words};
 use crate::output::terminal::escape;
 
 /// How often the apps are looked at while a deployment waits.
@@ -432,20 +432,6 @@ fn action_in_words(action: &str) -> &str {
         "Restart" => "update",
         "Stop" => "remove",
         _ => action,
-    }
-}
-
-fn state_in_words(state: &str) -> &str {
-    match state {
-        "TASK_STAGING" | "TASK_STARTING" => "starting",
-        "TASK_RUNNING" => "running",
-        "TASK_KILLING" => "stopping",
-        "TASK_KILLED" => "stopped",
-        "TASK_FINISHED" => "exited",
-        "TASK_FAILED" | "TASK_ERROR" | "TASK_DROPPED" => "failed",
-        "TASK_UNREACHABLE" => "unreachable",
-        "TASK_LOST" | "TASK_GONE" | "TASK_GONE_BY_OPERATOR" | "TASK_UNKNOWN" => "lost",
-        other => other,
     }
 }
 

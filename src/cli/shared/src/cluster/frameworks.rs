@@ -41,6 +41,15 @@ impl Framework {
         all.collect::<Vec<_>>().join(",")
     }
 
+    /// Whether it has a role in the namespace to which lists are limited.
+    pub fn is_listed(&self) -> bool {
+        let mut roles = self.role.iter().chain(&self.roles);
+        super::namespace::chosen().is_none()
+            || roles.any(|it| {
+                super::namespace::lists_objects_of(meros_objects::kinds::namespace::of_role(it))
+            })
+    }
+
     pub fn state(&self) -> &'static str {
         match (self.connected, self.active) {
             (true, true) => "active",

@@ -22,6 +22,7 @@ pub mod routes;
 pub mod services;
 pub mod statuses;
 pub mod target;
+pub mod task_groups;
 pub mod tasks;
 pub mod waiting;
 pub mod which;

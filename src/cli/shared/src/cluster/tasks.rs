@@ -26,6 +26,7 @@ pub struct Tasks {
 #[serde(default)]
 pub struct Task {
     pub id: String,
+    pub name: String,
     pub framework_id: String,
     pub executor_id: String,
     pub slave_id: String,

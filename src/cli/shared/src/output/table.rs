@@ -1,6 +1,7 @@
 //! Prints lists as tables, with colours for states on a terminal.
 
 use std::io::IsTerminal;
+use std::sync::LazyLock;
 
 use super::terminal::escape;
 
@@ -29,9 +30,10 @@ impl Table {
     /// Adds a row: a cell for each heading. Control characters are escaped.
     pub fn row(&mut self, cells: Vec<String>) {
         debug_assert_eq!(cells.len(), self.headings.len() + self.hidden);
-        self.rows.push(
-            cells.iter().take(self.headings.len()).map(|cell| escape(cell).into_owned()).collect(),
-        );
+        let shown = cells.iter().zip(&self.headings).map(|(cell, heading)| {
+            escape(if *heading == "STATE" { shown_state(cell) } else { cell }).into_owned()
+        });
+        self.rows.push(shown.collect());
     }
 
     /// Prints the table, or `none` if it is empty.
@@ -78,6 +80,27 @@ impl Table {
 /// Whether to use colours: on a terminal, unless `NO_COLOR` is set (<https://no-color.org>).
 pub fn colours() -> bool {
     std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty())
+}
+
+/// Scripts for earlier releases look for states such as `TASK_RUNNING`, so only a terminal gets plain words.
+pub fn shown_state(state: &str) -> &str {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout().is_terminal());
+    if *IS_TERMINAL { state_in_words(state) } else { state }
+}
+
+/// The plain word for the state of a task. Any other text is returned as it is.
+pub fn state_in_words(state: &str) -> &str {
+    match state {
+        "TASK_STAGING" | "TASK_STARTING" => "starting",
+        "TASK_RUNNING" => "running",
+        "TASK_KILLING" => "stopping",
+        "TASK_KILLED" => "stopped",
+        "TASK_FINISHED" => "exited",
+        "TASK_FAILED" | "TASK_ERROR" | "TASK_DROPPED" => "failed",
+        "TASK_UNREACHABLE" => "unreachable",
+        "TASK_LOST" | "TASK_GONE" | "TASK_GONE_BY_OPERATOR" | "TASK_UNKNOWN" => "lost",
+        other => other,
+    }
 }
 
 /// Colours the names of states; any other text is returned as it is.

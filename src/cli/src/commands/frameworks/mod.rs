@@ -141,13 +141,16 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
 async fn list(quiet: Quiet, listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     if listing.format.is_data() {
-        listing.format.print(&master.get::<Value>("/frameworks").await?["frameworks"]);
+        let all: Value = master.get("/frameworks").await?;
+        let is_listed = |it: &&Value| Framework::deserialize(*it).is_ok_and(|it| it.is_listed());
+        listing.format.print(&items(&all["frameworks"]).filter(is_listed).cloned().collect());
         return Ok(());
     }
     let mut table =
         Table::new(&["FRAMEWORK", "NAME", "STATE", "ROLES", "TASKS", "CPUS", "MEM(MiB)"])
             .wide(listing.format, &["DISK(MiB)"]);
-    for framework in master.get::<Frameworks>("/frameworks").await?.frameworks {
+    let all = master.get::<Frameworks>("/frameworks").await?.frameworks;
+    for framework in all.into_iter().filter(Framework::is_listed) {
         let state = framework.state().to_owned();
         let roles = framework.roles();
         let used = framework.used_resources;

@@ -14,6 +14,7 @@ use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::quotas::Quotas;
 use meros_cli_shared::cluster::routes::Routes;
 use meros_cli_shared::cluster::statuses::Status;
+use meros_cli_shared::cluster::task_groups::Outside;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::numbers::ago;
@@ -92,6 +93,7 @@ pub(super) async fn find(
     all.extend(hosts.problems(agents));
     all.extend(hosts.gateways_without_tunnel(master).await);
     all.extend(items(&summary["frameworks"]).filter_map(of_framework));
+    all.extend(Outside::all(master, &summary).await.iter().flat_map(Outside::problems));
     all.extend(missing_tokens(master, &summary).await);
     if let Ok(marathon) = marathon {
         // Members of a namespace may not see them.

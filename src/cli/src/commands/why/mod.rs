@@ -3,6 +3,7 @@
 mod container;
 pub(crate) mod framework;
 mod objects;
+mod task_group;
 
 use meros_cli_apps::app;
 use meros_cli_objects::gateway;
@@ -29,8 +30,8 @@ use super::{agent, masters, status};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// An app, a pod, a group, a job, JOB/RUN, a task, a container, a deployment, an agent, a master, a framework, a
-    /// namespace, a secret, a config, a volume or a token
+    /// An app, a pod, a group, a job, JOB/RUN, a task, a container, a deployment, an agent, a master, a framework or
+    /// the name of its tasks, a namespace, a secret, a config, a volume or a token
     name: String,
     /// The number of a job's run, or a role of a framework
     #[arg(value_name = "RUN|ROLE")]
@@ -78,6 +79,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         return framework::run(name, detail.as_deref(), listing).await;
     }
     if detail.is_none() && flags.explain_other(&master, &marathon).await? {
+        return Ok(());
+    }
+    if detail.is_none() && task_group::run(&master, all, name, listing.format).await {
         return Ok(());
     }
     // A namespace with one app is explained with that.

@@ -8,7 +8,7 @@ use meros_cli_shared::cluster::agents::{Agent, Agents};
 use meros_cli_shared::cluster::container_ids::{AGENTS_AT_ONCE, WITH_LAUNCHED};
 use meros_cli_shared::cluster::containers::container_of;
 use meros_cli_shared::cluster::tasks::{Task, Tasks};
-use meros_cli_shared::cluster::which;
+use meros_cli_shared::cluster::{namespace, which};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::age;
@@ -38,7 +38,9 @@ pub(super) async fn run(Flags { agent, quiet, listing }: Flags) -> Result<(), Fa
         agents = vec![which::find(agents, &name)?];
     }
     let has_columns = !listing.format.is_data() && !quiet.quiet;
-    let of_tasks = if has_columns { histories(&master).await } else { HashMap::new() };
+    let is_limited = namespace::chosen().is_some();
+    let of_tasks =
+        if has_columns || is_limited { histories(&master).await } else { HashMap::new() };
     let ask = async |agent: Agent| {
         let (api, all) = (agent.api(), json!({"show_nested": true, "show_standalone": true}));
         let answer = api.operator_call("get_containers", all).await;
@@ -64,6 +66,9 @@ pub(super) async fn run(Flags { agent, quiet, listing }: Flags) -> Result<(), Fa
         });
         for container in items(&answer["get_containers"]["containers"]) {
             let mut row = row(container, &agent);
+            if is_limited && !of_tasks.contains_key(row[0].split('.').next().unwrap_or_default()) {
+                continue;
+            }
             let (start, restarts) =
                 of_tasks.get(&row[0]).copied().unwrap_or((starts.get(&*row[0]).copied(), None));
             row.push(restarts.map_or("-".to_owned(), |count| count.to_string()));
@@ -88,7 +93,7 @@ pub(super) async fn run(Flags { agent, quiet, listing }: Flags) -> Result<(), Fa
 async fn histories(master: &Api) -> HashMap<String, History> {
     let (mut tasks, mut all) = (Tasks::of(master).await.unwrap_or_default().tasks, HashMap::new());
     tasks.sort_by_key(Task::began_at);
-    for task in tasks {
+    for task in tasks.into_iter().filter(Task::is_listed) {
         for id in container_of(&task).into_iter().flat_map(|id| [id.root(), id]) {
             all.entry(id.to_string()).or_insert((task.began_at(), task.restarts()));
         }

@@ -8,6 +8,7 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::numbers::{age, number};
+use meros_cli_shared::output::table::shown_state;
 use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::items;
 use serde_json::Value;
@@ -47,7 +48,7 @@ pub async fn run(master: &Api, task: &Task, format: Format) -> Result<(), Failur
     let run = job_of(&task.id).map(|(job, run)| format!("{job}/{run}"));
     facts::print([
         ("id", task.id.clone()),
-        ("state", task.state.clone()),
+        ("state", shown_state(&task.state).to_owned()),
         ("app", app_of(&task.id).unwrap_or_default()),
         ("run", run.unwrap_or_default()),
         ("framework", task.framework_id.clone()),
@@ -55,7 +56,8 @@ pub async fn run(master: &Api, task: &Task, format: Format) -> Result<(), Failur
         ("resources", format!("{cpus} cpus, {mem} MiB memory, {disk} MiB disk")),
         ("ports", super::list::ranges(resources.ports.as_deref().unwrap_or_default())),
     ]);
-    let history = task.statuses.iter().map(|it| format!("{} {} ago", it.state, age(it.at())));
+    let history =
+        task.statuses.iter().map(|it| format!("{} {} ago", shown_state(&it.state), age(it.at())));
     facts::print([("history", Vec::from_iter(history).join("\n"))]);
     if task.has_ended() && task.state != "TASK_FINISHED" {
         print_quote(&task.id, &quote(master, task).await);

@@ -1,0 +1,68 @@
+//! Explains the tasks that have one name in an outside framework, such as a group of the SDKs.
+
+use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::task_groups::Outside;
+use meros_cli_shared::cluster::tasks::{Task, Tasks};
+use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::numbers::age;
+use meros_cli_shared::output::table::state_in_words;
+use meros_cli_shared::output::terminal::escape;
+use meros_cli_tasks::task;
+use meros_draft::json::items;
+use serde_json::{Value, json};
+
+/// Returns whether a framework has tasks or a demand with this name.
+pub(super) async fn run(master: &Api, frameworks: &Value, name: &str, format: Format) -> bool {
+    let all = Outside::all(master, frameworks).await;
+    let tasks =
+        if all.is_empty() { Vec::new() } else { Tasks::of(master).await.unwrap_or_default().tasks };
+    let mut found = Vec::new();
+    for framework in all {
+        let own = Vec::from_iter(
+            tasks.iter().filter(|it| it.framework_id == framework.id && it.name == name),
+        );
+        let demand = framework.demands.0.demands.iter().find(|it| it.id == name);
+        if own.is_empty() && demand.is_none() {
+            continue;
+        }
+        let running = own.iter().filter(|it| it.state == "TASK_RUNNING").count();
+        let failed = own.iter().filter(|it| has_failed(it)).max_by_key(|it| it.changed_at());
+        let failure = failed.map(|it| &it.id);
+        found.push(json!({"framework": framework.name, "running": running, "demand": demand, "lastFailure": failure}));
+        if format.is_data() {
+            continue;
+        }
+        let waiting = demand.map_or(0, |it| it.count);
+        outln!(
+            "{} of the framework {}: {running} running, {waiting} waiting",
+            escape(name),
+            escape(&framework.name)
+        );
+        for sentence in framework.demands.sentences(name, |id| own.iter().any(|it| it.id == id)) {
+            outln!("  {}", escape(&sentence));
+        }
+        if let Some(task) = failed {
+            print_failure(master, task).await;
+        }
+    }
+    if format.is_data() && !found.is_empty() {
+        format.print(&json!(found));
+    }
+    !found.is_empty()
+}
+
+fn has_failed(task: &Task) -> bool {
+    task.has_ended() && !["TASK_FINISHED", "TASK_KILLED"].contains(&task.state.as_str())
+}
+
+async fn print_failure(master: &Api, task: &Task) {
+    let ago = task.changed_at().map(age).unwrap_or_default();
+    // Only the operator API has the messages of statuses.
+    let all = master.operator_call("get_tasks", Value::Null).await.unwrap_or_default();
+    let ended =
+        items(&all["get_tasks"]["completed_tasks"]).find(|it| it["task_id"]["value"] == task.id);
+    let message = ended.and_then(|it| items(&it["statuses"]).last()?["message"].as_str());
+    let cause = message.unwrap_or(state_in_words(&task.state));
+    outln!("  last failure, {ago} ago: {}: {}", escape(&task.id), escape(cause));
+    task::show::print_quote(&task.id, &task::show::last_lines(master, &task.id).await);
+}
