@@ -52,11 +52,6 @@ async fn executor_calls_need_a_subscribed_executor() {
             (known.clone(), 403, "Executor is not subscribed"),
         ] {
             let answer = caller.call(message.clone()).await;
-            // A token is good only for its own executor.
-            if client.is_secure && status == 400 {
-                assert_eq!(answer.status, 403, "{answer:?}");
-                continue;
-            }
             assert_eq!((answer.status, answer.body.contains(why)), (status, true), "{answer:?}");
             // The agent doesn't look up the executor.
             assert_eq!(caller.call(json!({"type": "HEARTBEAT"})).await.status, 202);

@@ -15,6 +15,7 @@ CONFORMANCE = ROOT / "tests/conformance"
 PYTHON = f"{os.environ['MEROS_TEST_OLD_CLIENTS']} -B"
 NODE = f"env NODE_PATH={os.environ.get('MEROS_TEST_NODE_PATH')} node"
 EXECUTOR = shlex.quote(f"{PYTHON} {CONFORMANCE}/pymesos/executor.py")
+AGENT_FLAGS = "--agent-flag attributes=rack:a --agent-flag 'resources=cpus:4;mem:2048;disk:4096'"
 # These rules are about flags of the roles, or stop them. So they start their own, whichever cluster is given.
 WITH_OWN_ROLES = ("access::", "tokens::", "watching::", "master::a_log_file", "master::agents_that_have_not_returned", "every_rule")
 
@@ -48,7 +49,8 @@ class Conformance(WithDatabase):
 
     def test_the_tools_for_marathon_chronos_metronome_and_metrics_work(self):
         with self.logs_on_failure():
-            self.init(self.one)
+            # The tests' Python may be in root's home.
+            self.init(self.one, f"{OPTIONS} --batch-flag mesos-user=root")
             self.run_client(f"{python_of('operators/pypi')} {CONFORMANCE}/operators/pypi/metrics.py $MESOS_MASTER $MESOS_AGENT")
             self.run_client(f"{python_of('marathon-tools')} {CONFORMANCE}/marathon-tools/tools.py")
             self.run_client(f"{python_of('batch')} {CONFORMANCE}/batch/clients.py")
@@ -74,7 +76,7 @@ class Conformance(WithDatabase):
             with self.subTest(rule):
                 host = self.lan.add(f"host-{number}", number)
                 try:
-                    self.init(host, f"{OPTIONS} --no-gateway --agent-flag attributes=rack:a")
+                    self.init(host, f"{OPTIONS} --no-gateway {AGENT_FLAGS}")
                     self.remove_frameworks(host)
                     self.run_client(f"{program('operators')} --exact {rule}", host)
                 finally:

@@ -29,7 +29,7 @@ client.remove_app("made")
 INTERRUPTED = """
 import meros
 
-STEP = 'trap "exit 0" TERM; until ping -c 1 barn >/dev/null 2>&1; do sleep 0.2; done; id -u; sleep 999 & wait'
+STEP = 'trap "exit 0" TERM; until nslookup barn | grep -q "^Name:"; do sleep 0.2; done; id -u; sleep 999 & wait'
 framework = meros.Framework("farm", durable=False)
 framework.run_once("step", "a", meros.Task(STEP, image="busybox", user="1234", aliases=["barn"]))
 
@@ -157,7 +157,7 @@ class Projects(WithIdentities):
             self.member("deploy sweeper")
             wait_for("two workers", lambda: len(self.workers()) == 2)
             self.assertIn("worker of the framework sweeper.shop: 2 running", self.member("why worker"))
-            self.assertEqual(meros(self.one, "framework list --quiet -n shop").count("\n"), 1)
+            self.assertEqual(["sweeper" in meros(self.one, f"framework list -n {it}") for it in ("shop", "blog")], [True, False])
             self.assertEqual(meros(self.one, "container list --quiet -n blog"), "")
             self.assertGreaterEqual(meros(self.one, "container list --quiet -n shop").count("\n"), 3)
             self.laptop.run(f"cd {self.folder}/sweeper; {MEROS} compose down; {MEROS} framework remove sweeper --yes")

@@ -57,13 +57,6 @@ impl Host {
         format!("slave({})@{}", self.number, self.address)
     }
 
-    /// The master's host, where it can only be one.
-    pub fn master(&self) -> Option<&str> {
-        let (_, masters) = self.flags.iter().find(|(name, _)| *name == "master")?;
-        let (host, _) = masters.rsplit_once(':').filter(|_| !masters.contains(','))?;
-        Some(host.trim_matches(['[', ']']))
-    }
-
     /// The names of what the agent can do.
     pub fn capabilities() -> Vec<String> {
         CAPABILITIES.iter().map(|capability| capability.as_str_name().to_owned()).collect()

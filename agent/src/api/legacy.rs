@@ -54,7 +54,15 @@ impl Api {
                 match route {
                     Route::State => {
                         let viewer = self.viewer(request);
-                        let state = model::state(&self.host, &view, self.flags(), &viewer);
+                        let leader =
+                            self.registration.borrow().as_ref().map(|it| it.master.clone());
+                        let state = model::state(
+                            &self.host,
+                            &view,
+                            leader.as_deref(),
+                            self.flags(),
+                            &viewer,
+                        );
                         Answer::json(&state, callback)
                     }
                     Route::Containers => {

@@ -22,8 +22,14 @@ use serde_json::{Map, Value, json};
 use super::viewer::Viewer;
 use crate::link::translate::{place_of, status};
 
-/// The whole of `/state`, without what the viewer may not see.
-pub(super) fn state(host: &Host, view: &View, flags: Value, viewer: &Viewer<'_>) -> Value {
+/// The whole of `/state`, without what the viewer may not see. `leader` is `HOST:PORT`.
+pub(super) fn state(
+    host: &Host,
+    view: &View,
+    leader: Option<&str>,
+    flags: Value,
+    viewer: &Viewer<'_>,
+) -> Value {
     let resources = &view.resources;
     let visible = view.frameworks.iter().filter(|framework| viewer.sees_framework(framework));
     let (mut active, mut completed) = (Vec::new(), Vec::new());
@@ -78,8 +84,8 @@ pub(super) fn state(host: &Host, view: &View, flags: Value, viewer: &Viewer<'_>)
         }
         state["flags"] = flags;
     }
-    if let Some(master) = host.master().filter(|_| view.master.is_some()) {
-        state["master_hostname"] = json!(master);
+    if let Some((master, _)) = leader.and_then(|it| it.rsplit_once(':')) {
+        state["master_hostname"] = json!(master.trim_matches(['[', ']']));
     }
     state
 }

@@ -236,7 +236,7 @@ async fn answers_use_an_accepted_encoding() {
         ("Accept: application/x-protobuf\r\n", 200, "application/x-protobuf"),
     ] {
         let request = format!(
-            "POST /master/api/v1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{accept}\
+            "POST /master/api/v1 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{accept}\
              Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{health}",
             health.to_string().len()
         );
@@ -267,7 +267,7 @@ async fn executors_and_inverse_offers_are_listed() {
     let accept = json!({"offer_ids": [offer["id"]], "operations": [operation]});
     scheduler.accepted(json!({"type": "ACCEPT", "accept": accept})).await;
     scheduler.status_of("TASK_RUNNING").await;
-    let machine = json!({"hostname": offer["hostname"], "ip": "127.0.0.1"});
+    let machine = json!({"hostname": offer["hostname"], "ip": offer["url"]["address"]["ip"]});
     let start = json!({"start": {"nanoseconds": 4_000_000_000_000_000_000_u64}});
     let window = json!({"machine_ids": [machine], "unavailability": start});
     let schedule = json!({"schedule": {"windows": [window]}});

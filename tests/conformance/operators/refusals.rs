@@ -376,7 +376,8 @@ async fn unsupported_calls_to_an_agent_are_refused_with_a_reason() {
 /// Creates a request from a head and a body.
 fn request(method: &str, headers: &str, body: &str) -> Vec<u8> {
     let length = body.len();
-    let head = format!("{method} /api/v1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}");
+    let head =
+        format!("{method} /api/v1 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}");
     format!("{head}Content-Length: {length}\r\n\r\n{body}").into_bytes()
 }
 

@@ -1,6 +1,7 @@
 //! The cluster that a rule is tested on: a new one, or the one in `MESOS_MASTER` and `MESOS_AGENT`.
 //!
-//! The latter must be as new, with one agent that has the attribute `rack:a`, and without frameworks.
+//! The latter must be as new, without frameworks, and with one agent that has the attribute `rack:a` and the resources
+//! `cpus:4;mem:2048;disk:4096`.
 
 use crate::cluster::Roles;
 use crate::http::Api;
