@@ -195,10 +195,19 @@ pub fn refuse(refusals: &Refusals, operations: &mut [Operation]) {
 /// Makes an executor that an agent reports equal to what its framework sends.
 pub fn remove_grants(executor: &mut v1::ExecutorInfo) {
     executor.container.iter_mut().for_each(|it| meros_volumes::remove_grants(it));
-    for (_, secret) in places::mutable::of_executor(executor) {
-        if let Some(name) = secret.reference.as_mut().and_then(|it| it.name.as_mut()) {
-            name.truncate(split_grant(name).0.len());
-        }
+    places::mutable::of_executor(executor).for_each(|(_, secret)| remove_grant(secret));
+}
+
+/// The same for a task, which viewers of the masters' state must not see with its grants.
+pub fn remove_task_grants(task: &mut v1::TaskInfo) {
+    let of_executor = task.executor.iter_mut().flat_map(|it| &mut it.container);
+    task.container.iter_mut().chain(of_executor).for_each(|it| meros_volumes::remove_grants(it));
+    places::mutable::of_task(task).into_iter().for_each(|(_, secret)| remove_grant(secret));
+}
+
+fn remove_grant(secret: &mut v1::Secret) {
+    if let Some(name) = secret.reference.as_mut().and_then(|it| it.name.as_mut()) {
+        name.truncate(split_grant(name).0.len());
     }
 }
 

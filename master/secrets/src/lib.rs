@@ -48,7 +48,7 @@ pub use credentials::remove_credentials;
 pub use delivery::Delivery;
 pub use handle::{Parts, Secrets};
 pub use keys::are_keys_intact;
-pub use launches::{LinkGrants, refuse, remove_grants};
+pub use launches::{LinkGrants, refuse, remove_grants, remove_task_grants};
 pub use peers::PeerService;
 pub use task_tokens::TaskTokens;
 pub use usage::FindUser;

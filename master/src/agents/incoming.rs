@@ -187,14 +187,16 @@ fn registration(
 fn task_report(report: link::TaskReport) -> Result<TaskReport, InvalidMessage> {
     let kind = MessageKind("task report");
     let framework = kind.framework(&report.framework_id)?;
-    let task: v1::TaskInfo = kind.decoded("task", &report.task)?;
+    let mut task: v1::TaskInfo = kind.decoded("task", &report.task)?;
+    meros_master_secrets::remove_task_grants(&mut task);
+    let encoded = Bytes::from(wire::encode(Encoding::Protobuf, &task));
     let status = match report.status.is_empty() {
         true => None,
         false => Some(kind.status(report.status)?),
     };
     let latest = kind.state(report.state)?;
     let started = (report.started > 0.0).then(|| Timestamp::from_secs_f64(report.started));
-    TaskReport::from_proto(framework, &task, &report.task, latest, status)
+    TaskReport::from_proto(framework, &task, &encoded, latest, status)
         .map(|report| TaskReport { started, ..report })
         .map_err(kind.invalid("task"))
 }
