@@ -1286,6 +1286,15 @@ components:
               name: {type: [string, "null"], description: Null if the caller may not view it}
               offers: {type: integer}
               waited_secs: {type: number}
+        refusals:
+          type: array
+          description: Up to 16 tasks and operations that this leader has refused, the newest first
+          items:
+            type: object
+            properties:
+              timestamp: {type: number}
+              task_id: {type: [string, "null"], description: Null for an operation}
+              message: {type: string}
         roles:
           type: array
           items:

@@ -12,6 +12,7 @@ use crate::Master;
 use crate::allocator::RoleExplanation;
 use crate::arena::{AgentIx, FrameworkIx};
 use crate::demand::{DemandExplanation, HoldExplanation, Preemption};
+use crate::frameworks::refusals::RefusedCall;
 use crate::offers::Attention;
 use crate::output::{Answer, Refusal};
 
@@ -35,6 +36,8 @@ pub struct Explanation {
     pub holds: Vec<HoldExplanation>,
     /// The latest ones for its demand or of its tasks, newest first.
     pub preemptions: Vec<Preemption>,
+    /// Newest first.
+    pub refusals: Vec<RefusedCall>,
     /// Ids and host names of the roles' examples.
     pub agents: BTreeMap<AgentIx, (AgentId, Arc<str>)>,
     /// The time of the explanation, for comparison with `Obstacle::Refused`.
@@ -72,6 +75,7 @@ impl Master {
             demands: Vec::new(),
             holds: Vec::new(),
             preemptions: Vec::new(),
+            refusals: framework.refusals.0.iter().cloned().collect(),
             at: now,
         };
         self.explain_demand(index, &mut explanation);

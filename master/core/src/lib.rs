@@ -64,6 +64,7 @@ pub use demand::{
 };
 pub use explain::{Explanation, OfferHolder};
 pub use extension::{EvictionAnswer, ExtensionCall, FetchRequest};
+pub use frameworks::refusals::RefusedCall;
 pub use input::{
     AgentOrder, AgentRegister, Call, ExecutorReport, Filters, FrameworkReport, Input, LinkRef,
     MaintenanceOrder, Operation, OperationReport, ReplyTo, ResourceChange, SchedulerCall,

@@ -151,6 +151,7 @@ mod tests {
             offerable,
         };
         let why = Explanation {
+            refusals: Vec::new(),
             agents: Default::default(),
             framework: FrameworkId::parse("f").expect("a valid id"),
             name: "test".into(),

@@ -46,6 +46,11 @@ pub(super) fn add(
         offers: holder.offers,
         waited_secs: holder.waited.as_secs_f64(),
     }));
+    shown.refusals = Vec::from_iter(why.refusals.iter().map(|it| offers::Refusal {
+        timestamp: it.at.as_secs_f64(),
+        task_id: it.task.as_deref().map(str::to_owned),
+        message: it.message.clone(),
+    }));
     shown.holds = why.holds.iter().map(hold).collect();
     shown.preemptions = why.preemptions.iter().map(|it| preemption(it, visible)).collect();
 }
@@ -57,9 +62,10 @@ fn demand(it: &DemandExplanation) -> offers::Demand {
         }
         DemandState::Held => ("HELD", "resources are held or offered for all its tasks"),
         DemandState::Fits => ("FITS", "an agent has room, so it is left to ordinary offers"),
-        DemandState::Blocked if it.exceeds_quota => {
-            ("BLOCKED", "the quota of its role or namespace is used up; it waits for tasks to end")
-        }
+        DemandState::Blocked if it.exceeds_quota => (
+            "BLOCKED",
+            "the quota of its role or namespace has no room for it; it waits for tasks to end, or for a higher quota",
+        ),
         DemandState::Blocked if it.preempts => {
             ("BLOCKED", "no agent has room, and no further tasks can be preempted for it now")
         }
@@ -68,9 +74,13 @@ fn demand(it: &DemandExplanation) -> offers::Demand {
         DemandState::Impossible if it.demand.only_agents && it.named_agents == 0 => {
             ("IMPOSSIBLE", "no agent meets its constraints, has its volumes and can run it")
         }
+        DemandState::Impossible if it.named_agents == 0 => (
+            "IMPOSSIBLE",
+            "no active agent is large enough, apart from what is reserved for others",
+        ),
         DemandState::Impossible => (
             "IMPOSSIBLE",
-            "no agent both meets its constraints and has enough that isn't reserved for others",
+            "the agents that meet its constraints and have its volumes are draining, inactive or too small",
         ),
     };
     let class = it.demand.priority_class.as_deref();

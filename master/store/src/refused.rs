@@ -9,7 +9,9 @@ pub enum Refused {
     #[error("{0}")]
     Malformed(String),
     /// The namespace belongs to another principal.
-    #[error("namespace {0} belongs to another principal")]
+    #[error(
+        "namespace {0} belongs to another principal: use the one that first wrote to this store, or another name"
+    )]
     NotOwner(String),
     /// A precondition isn't satisfied.
     #[error("{key} does not satisfy the precondition: {}", version_text(*.found))]

@@ -15,6 +15,17 @@ pub struct Explanation {
     pub demands: Vec<Demand>,
     pub holds: Vec<Hold>,
     pub preemptions: Vec<Preemption>,
+    pub refusals: Vec<Refusal>,
+}
+
+/// A task or an operation that the master has refused.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Refusal {
+    pub timestamp: f64,
+    pub task_id: Option<String>,
+    pub message: String,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

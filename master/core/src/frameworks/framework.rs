@@ -32,6 +32,7 @@ pub(crate) struct Framework {
     pub(crate) subscribed_by: Option<Attempt>,
     /// It has subscribed with a token of the cluster, and so may not know its principal.
     pub(crate) has_token: bool,
+    pub(crate) refusals: super::refusals::Refusals,
     /// What that has sent, if its user or checkpointing was ignored.
     pub(crate) ignored: Option<Box<FrameworkSpec>>,
     /// An agent has sent an update while it wasn't connected.
@@ -93,6 +94,7 @@ impl Framework {
             connection: Connection::Recovered,
             subscribed_by: None,
             has_token: false,
+            refusals: Default::default(),
             ignored: None,
             has_missed_updates: false,
             registered: now,

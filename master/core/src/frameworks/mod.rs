@@ -6,6 +6,7 @@ mod framework;
 
 mod calls;
 mod failover;
+pub(crate) mod refusals;
 mod subscribe;
 mod update;
 

@@ -20,7 +20,9 @@ pub(super) enum ReadError {
         "revision {revision} is out of reach: this namespace has {from} to {to}; list it again"
     )]
     OutOfReach { revision: u64, from: u64, to: u64 },
-    #[error("namespace {0} belongs to another principal")]
+    #[error(
+        "namespace {0} belongs to another principal: use the one that first wrote to this store, or another name"
+    )]
     NotOwner(String),
     #[error("read the state store: {0}")]
     Database(Box<redb::Error>),

@@ -170,6 +170,9 @@ impl Master {
             Err(error) => {
                 let agent = self.agents.get(pool.agent).map(|agent| agent.id.clone());
                 let message = format!("Invalid {} operation: {error}", operation.name());
+                if let Some(framework) = self.frameworks.all.get_mut(pool.framework) {
+                    framework.refusals.note(now.wall, None, &message);
+                }
                 self.refuse_operation(pool.framework, change.id.clone(), agent, message, out);
             }
         }

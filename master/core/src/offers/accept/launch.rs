@@ -143,6 +143,9 @@ impl Master {
         out: &mut Out,
     ) {
         let message = error.to_string();
+        if let Some(framework) = self.frameworks.all.get_mut(pool.framework) {
+            framework.refusals.note(now.wall, Some(task), &message);
+        }
         let update = MasterUpdate { state: TaskState::TaskError, reason, message: &message };
         self.send_unlaunched_status(now, pool.framework, task, Some(pool.agent), &update, out);
     }

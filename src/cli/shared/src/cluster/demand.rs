@@ -39,7 +39,7 @@ impl Demands {
         let preemptions = preemptions.take(5).map(|it| {
             format!(
                 "{} ago, preemption of {} for {}: {}",
-                age(it),
+                ago(it.timestamp),
                 victim(it),
                 cause(it),
                 it.message
@@ -51,6 +51,13 @@ impl Demands {
             .chain(holds.take(10))
             .chain(preemptions)
             .collect()
+    }
+
+    /// Why the master has last refused a task of a group, whose ids begin with its name and a dot.
+    pub fn refusal_of(&self, group: &str) -> Option<&str> {
+        let is_own = |id: &str| id.strip_prefix(group).is_some_and(|it| it.starts_with('.'));
+        let last = self.0.refusals.iter().find(|it| it.task_id.as_deref().is_some_and(is_own));
+        last.map(|it| it.message.as_str())
     }
 
     fn holders(&self) -> impl Iterator<Item = String> {
@@ -83,9 +90,14 @@ impl Demands {
         });
         print(&["HOLD FOR", "HOST", "HELD", "ENDS IN", "REASON"], holds);
         let preemptions = self.0.preemptions.iter().map(|it| {
-            vec![victim(it), it.hostname.clone(), cause(it), age(it), it.message.clone()]
+            vec![victim(it), it.hostname.clone(), cause(it), ago(it.timestamp), it.message.clone()]
         });
         print(&["PREEMPTED", "HOST", "FOR", "AGO", "OUTCOME"], preemptions);
+        let refusals = self.0.refusals.iter().map(|it| {
+            let what = it.task_id.clone().unwrap_or_else(|| "an operation".to_owned());
+            vec![what, ago(it.timestamp), it.message.clone()]
+        });
+        print(&["REFUSED", "AGO", "REASON"], refusals);
     }
 }
 
@@ -108,9 +120,9 @@ fn cause(preemption: &Preemption) -> String {
     format!("{demand} (priority {})", preemption.priority)
 }
 
-fn age(preemption: &Preemption) -> String {
+fn ago(timestamp: f64) -> String {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    span(now.as_secs_f64() - preemption.timestamp)
+    span(now.as_secs_f64() - timestamp)
 }
 
 fn span(seconds: f64) -> String {

@@ -33,6 +33,8 @@ pub enum Target {
         run: u64,
     },
     Framework(String),
+    /// Those of an outside framework that have this name, and an id that begins with it.
+    Named(String),
     /// No whole name: the tasks whose id contains this text.
     Part(String),
 }
@@ -112,6 +114,7 @@ impl Target {
             Some(Self::Group(path.clone())),
             by_number(),
             tasks.iter().find(is_container).map(|it| Self::Task(it.id.clone())),
+            tasks.iter().any(|it| it.name == wanted).then(|| Self::Named(wanted.to_owned())),
             Some(Self::Part(wanted.to_owned())),
         ];
         meanings.into_iter().flatten().find(|target| tasks.iter().any(|it| target.contains(it)))
@@ -146,6 +149,7 @@ impl Target {
             Self::Job(id) => job_of(task).is_some_and(|(job, _)| job == id),
             Self::Run { job, run } => job_of(task) == Some((job, *run)),
             Self::Framework(id) => framework == id,
+            Self::Named(name) => task.strip_prefix(name).is_some_and(|it| it.starts_with('.')),
             Self::Part(text) if text.len() < GENERATED_PART_MIN => {
                 id_matches(task.split(".instance-").next().unwrap_or(task), text)
             }

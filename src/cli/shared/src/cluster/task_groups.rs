@@ -40,7 +40,11 @@ impl Outside {
         self.demands.0.demands.iter().filter_map(|Demand { id, state, message, .. }| {
             let (state, detail) = match state.as_str() {
                 "DELAYED" => {
-                    ("failing", format!("{} waits before it starts another task", self.name))
+                    let cause = self
+                        .demands
+                        .refusal_of(id)
+                        .unwrap_or("it waits before it starts another task");
+                    ("failing", format!("in {}: {cause}", self.name))
                 }
                 "IMPOSSIBLE" => ("waiting", format!("in {}: {message}", self.name)),
                 _ => return None,

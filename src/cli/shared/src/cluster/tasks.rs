@@ -49,6 +49,7 @@ pub struct Discovery {
 #[serde(default)]
 pub struct Status {
     pub state: String,
+    pub healthy: Option<bool>,
     timestamp: f64,
     container_status: ContainerStatus,
 }

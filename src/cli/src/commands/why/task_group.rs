@@ -1,5 +1,7 @@
 //! Explains the tasks that have one name in an outside framework, such as a group of the SDKs.
 
+use std::collections::BTreeMap;
+
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::task_groups::Outside;
 use meros_cli_shared::cluster::tasks::{Task, Tasks};
@@ -33,13 +35,25 @@ pub(super) async fn run(master: &Api, frameworks: &Value, name: &str, format: Fo
             continue;
         }
         let waiting = demand.map_or(0, |it| it.count);
+        let others = own.iter().filter(|it| !it.has_ended() && it.state != "TASK_RUNNING");
+        let others =
+            others.map(|it| state_in_words(&it.state)).fold(BTreeMap::new(), |mut all, state| {
+                *all.entry(state).or_insert(0) += 1;
+                all
+            });
+        let others = String::from_iter(
+            others.iter().map(|(state, count)| [", ", &count.to_string(), " ", state].concat()),
+        );
         outln!(
-            "{} of the framework {}: {running} running, {waiting} waiting",
+            "{} of the framework {}: {running} running, {waiting} waiting{others}",
             escape(name),
             escape(&framework.name)
         );
         for sentence in framework.demands.sentences(name, |id| own.iter().any(|it| it.id == id)) {
             outln!("  {}", escape(&sentence));
+        }
+        if let Some(cause) = framework.demands.refusal_of(name).filter(|_| waiting > 0) {
+            outln!("  the master has refused a task: {}", escape(cause));
         }
         if let Some(task) = failed {
             print_failure(master, task).await;
@@ -52,7 +66,9 @@ pub(super) async fn run(master: &Api, frameworks: &Value, name: &str, format: Fo
 }
 
 fn has_failed(task: &Task) -> bool {
-    task.has_ended() && !["TASK_FINISHED", "TASK_KILLED"].contains(&task.state.as_str())
+    let is_unhealthy = task.statuses.last().is_some_and(|it| it.healthy == Some(false));
+    task.has_ended()
+        && (is_unhealthy || !["TASK_FINISHED", "TASK_KILLED"].contains(&task.state.as_str()))
 }
 
 async fn print_failure(master: &Api, task: &Task) {
