@@ -102,6 +102,7 @@ pub(crate) async fn serve(
         let has_certificates = identities.borrow().is_some();
         let path = request.uri().path();
         let is_framework = is_subscribe(&request)
+            || request.headers().contains_key(MASTERS_HEADER)
             || path.starts_with(STATE_STORE)
             || path.starts_with(Route::Store.path());
         // Only a cluster with certificates can have several masters.

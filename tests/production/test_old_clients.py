@@ -62,9 +62,9 @@ class TwoExecutors(pymesos.Scheduler):
 framework = {"name": "pool", "user": "root", "principal": "pool", "failover_timeout": 600, "checkpoint": True}
 pymesos.MesosSchedulerDriver(TwoExecutors(), framework, os.environ["MESOS_MASTER"]).run()
 """
-# Like any program for an open cluster, it names no principal.
+# Its reservation is the argument.
 KEEPER = """
-import os, pymesos
+import json, os, sys, pymesos
 
 class Keeper(pymesos.Scheduler):
     has_reserved = False
@@ -81,7 +81,7 @@ class Keeper(pymesos.Scheduler):
             elif self.has_reserved:
                 driver.declineOffer(offer["id"], {"refuse_seconds": 0.2})
             else:
-                cpus = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 0.1}, "role": "shop", "reservation": {}}
+                cpus = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 0.1}, "role": "shop", "reservation": json.loads(sys.argv[1])}
                 driver.acceptOffers(offer["id"], [{"type": "RESERVE", "reserve": {"resources": [cpus]}}], {"refuse_seconds": 0})
                 self.has_reserved = True
 
@@ -114,6 +114,7 @@ class OldClients(WithMember):
             self.check_executors_in_images()
             self.check_executor_on_the_host()
             self.check_reservations()
+            self.lose_the_only_server_of_the_context()
 
     def check_marathon_and_chronos(self):
         self.member(f"proxy -- {PYTHON} {self.write('clients.py', CLIENTS)}")
@@ -174,7 +175,25 @@ class OldClients(WithMember):
 
     def check_reservations(self):
         script = self.write("keeper.py", KEEPER)
-        self.assertIn("reserved and freed", self.member(f"proxy -- timeout 60 {PYTHON} {script}"))
+        self.assertIn("reserved and freed", self.member(f"proxy -- timeout 60 {PYTHON} {script} '{{}}'"))
+        self.laptop.start("keeper", f"{MEROS} proxy -- {PYTHON} {script} '{json.dumps({'principal': 'legacy'})}'")
+        eventually(self.laptop, f"{MEROS} why keeper | grep 'RESERVE.*legacy'")
+        self.laptop.stop("keeper")
+
+    def lose_the_only_server_of_the_context(self):
+        self.member("app run --name kept --volume data:/data --stop-grace-period 0s busybox sleep 9999")
+        self.let_lead(self.three)
+        self.laptop.start("proxy", f"{MEROS} proxy")
+        eventually(self.laptop, "curl -sf localhost:8080/v2/apps/shop/old")
+        self.laptop.start("events", "sh -c 'curl -sN -H Accept:text/event-stream localhost:8080/v2/events; echo ended'")
+        wait_for("the stream", lambda: "event" in self.laptop.log("events"))
+        self.three.switch_off()
+        wait_for("its end", lambda: "ended" in self.laptop.log("events"), patience=60)
+        eventually(self.laptop, "curl -sf localhost:8080/v2/apps/shop/old")
+        eventually(self.laptop, "curl -sf localhost:4400/v1/scheduler/jobs")
+        # The new leader has learned of this task from its agent, which has it with the grant of its volume.
+        call = "curl -sf -H Content-Type:application/json -d '{\"type\": \"GET_TASKS\"}' localhost:5050/api/v1"
+        self.assertNotIn("grant", eventually(self.laptop, f"{call} | grep shop_kept"))
 
     @unittest.skipUnless(shutil.which("dockerd"), "needs Docker")
     def test_in_docker_an_executor_needs_no_token_and_a_task_has_its_identity(self):

@@ -157,6 +157,9 @@ async fn refusal(target: &Api, item: &Item) -> Result<Option<String>, Failure> {
             let all = failure.to_string().replace("/apps(0)", "");
             Ok(Some(all.lines().skip(1).map(str::trim).collect::<Vec<_>>().join("; ")))
         }
+        Err(failure) if failure.has_status(StatusCode::FORBIDDEN) => {
+            Ok(Some(failure.what().to_string()))
+        }
         other => other.map(|_| None),
     }
 }

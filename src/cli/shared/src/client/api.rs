@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use meros_access::Audience;
 use meros_proto::error_code::ErrorCode;
-use meros_proto::versions::WARNING_HEADER;
+use meros_proto::versions::{MASTERS_HEADER, WARNING_HEADER};
 use meros_sdk::http::{HeaderMap, HttpError, Method, Response, StatusCode, Streaming};
 use meros_web::front::{FORWARDS_HEADER, PEER_HEADER, UNREACHABLE_HEADER};
 use serde::de::DeserializeOwned;
@@ -308,11 +308,17 @@ impl Api {
     }
 
     /// Waits for `read` of a stream. `None`: the stream's server has gone silent, and there is another one.
-    pub async fn unless_silent<T>(&self, read: impl Future<Output = T>) -> Option<T> {
-        tokio::select! {
-            biased;
-            read = read => Some(read),
-            () = self.servers.silenced() => None,
+    pub fn unless_silent<T>(
+        &self,
+        read: impl Future<Output = T>,
+    ) -> impl Future<Output = Option<T>> {
+        let silenced = self.servers.silenced();
+        async {
+            tokio::select! {
+                biased;
+                read = read => Some(read),
+                () = silenced => None,
+            }
         }
     }
 
@@ -373,9 +379,14 @@ impl Api {
         body: Bytes,
     ) -> Result<Relayed, Failure> {
         let authorization = self.authorization().await;
-        let headers = &self::headers(headers, authorization.as_deref());
+        // A proxy runs for long, and its first server may die.
+        let headers = [headers, &[(MASTERS_HEADER, "?")]].concat();
+        let headers = &self::headers(&headers, authorization.as_deref());
         match self.servers.send(&Request { method, path, headers, body }).await {
-            Ok(answer) => Ok(Relayed::Success(answer)),
+            Ok(answer) => {
+                self.servers.add_masters(answer.header(MASTERS_HEADER).unwrap_or_default());
+                Ok(Relayed::Success(answer))
+            }
             Err(SendError::Refused(answer)) => Ok(Relayed::Other(*answer)),
             Err(
                 SendError::Unreachable(error)
@@ -383,6 +394,11 @@ impl Api {
                 | SendError::LeaderUnreachable(error),
             ) => Err(self.unreachable(error)),
         }
+    }
+
+    /// Lets [`Self::relay`] know the other masters before it is first needed.
+    pub async fn learn_masters(&self) {
+        let _ = self.relay(Method::GET, self.role.probe_path(), &[], Bytes::new()).await;
     }
 
     async fn open(&self, request: &Request<'_>) -> Result<Streaming, Failure> {

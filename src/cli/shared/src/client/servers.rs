@@ -25,6 +25,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// A server that has answered within this time isn't probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// Further ones aren't learned.
+const SERVERS_MAX: usize = 32;
 const REDIRECTS_MAX: usize = 3;
 const REFUSAL_BYTES_MAX: usize = 16 << 20;
 
@@ -115,6 +117,20 @@ impl Servers {
         self.bases.replace(bases);
     }
 
+    /// Adds the masters that the server which answered last has named, separated by commas.
+    pub(crate) fn add_masters(&self, masters: &str) {
+        let current = self.current();
+        let Some((scheme, rest)) = current.split_once("//") else { return };
+        let below = rest.find('/').map_or("", |start| &rest[start..]);
+        let mut bases = self.bases.borrow_mut();
+        for master in masters.split(',').filter(|it| it.contains(':') && !it.contains(['/', '@'])) {
+            let base = format!("{scheme}//{master}{below}");
+            if !bases.contains(&base) && bases.len() < SERVERS_MAX {
+                bases.push(base);
+            }
+        }
+    }
+
     /// The URL of the server that answered last.
     pub fn current(&self) -> String {
         self.bases.borrow()[0].clone()
@@ -188,13 +204,15 @@ impl Servers {
         Err(failure.expect("splitting a text gives at least one address"))
     }
 
-    /// Returns when the server that answered last has gone silent, if there is another one.
-    pub(crate) async fn silenced(&self) {
+    /// Ends when the server that has answered last by now has gone silent, if there is another one.
+    pub(crate) fn silenced(&self) -> impl Future<Output = ()> {
         let base = self.current();
-        if self.bases.borrow().len() == 1 {
-            return std::future::pending().await;
+        async move {
+            if self.bases.borrow().len() == 1 {
+                return std::future::pending().await;
+            }
+            self.silence_of(&base).await;
         }
-        self.silence_of(&base).await;
     }
 
     /// Probes a server until it is silent.

@@ -1,10 +1,11 @@
 //! Passes the requests of one port to a role. They find its leader and outlast elections as those of all commands do.
 
 use std::convert::Infallible;
+use std::io;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use http::header::LOCATION;
 use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Limited, StreamBody};
@@ -40,17 +41,24 @@ pub(super) async fn serve(listener: TcpListener, clients: Clients, upstream: &Ap
     });
     let serving =
         server::serve(listener, service, BrowserPolicy::default(), None, CancellationToken::new());
+    // Each ends with its stream.
+    let (watch, mut watches) = mpsc::unbounded_channel();
     let forwarding = stream::poll_fn(|task| exchanges.poll_recv(task)).for_each_concurrent(
         REQUESTS_MAX,
         async |(request, mut reply): Exchange| {
             tokio::select! {
                 // The client may have gone meanwhile.
-                answer = forward(upstream, request) => drop(reply.send(answer)),
+                answer = forward(upstream, request, |ended: CancellationToken| {
+                    let silence = upstream.unless_silent(ended.clone().cancelled_owned());
+                    drop(watch.send(silence.map(move |_| ended.cancel())));
+                }) => drop(reply.send(answer)),
                 () = reply.closed() => {}
             }
         },
     );
-    tokio::join!(serving, forwarding);
+    let watching =
+        stream::poll_fn(|task| watches.poll_recv(task)).for_each_concurrent(None, |it| it);
+    tokio::join!(serving, forwarding, watching, upstream.learn_masters());
 }
 
 async fn receive(
@@ -82,7 +90,12 @@ async fn receive(
     answer
 }
 
-async fn forward(upstream: &Api, request: Request<Bytes>) -> Answer {
+/// `watch` cancels its token when the server of a streamed answer has gone silent.
+async fn forward(
+    upstream: &Api,
+    request: Request<Bytes>,
+    watch: impl FnOnce(CancellationToken),
+) -> Answer {
     let (head, body) = request.into_parts();
     let passed =
         head.headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
@@ -93,8 +106,17 @@ async fn forward(upstream: &Api, request: Request<Bytes>) -> Answer {
         return text_answer(StatusCode::BAD_REQUEST, "The path must begin with /");
     }
     match upstream.relay(head.method.clone(), path, &headers, body).await {
-        Ok(Relayed::Success(answer)) => streamed(answer),
+        Ok(Relayed::Success(answer)) => {
+            let ended = CancellationToken::new();
+            watch(ended.clone());
+            streamed(answer, ended)
+        }
         Ok(Relayed::Other(answer)) => {
+            if answer.status == StatusCode::UNAUTHORIZED {
+                errln!(
+                    "warning: the cluster refuses the proxy's credential; a new one needs a new proxy"
+                );
+            }
             with_headers(text_answer(answer.status, answer.body), answer.headers)
         }
         // Schedulers try again after this status, and end after most others.
@@ -108,10 +130,14 @@ async fn forward(upstream: &Api, request: Request<Bytes>) -> Answer {
     }
 }
 
-fn streamed(mut answer: Streaming) -> Answer {
+/// It breaks off when `ended` is cancelled, and cancels that at its own end.
+fn streamed(mut answer: Streaming, ended: CancellationToken) -> Answer {
     let (status, headers) = (answer.status, std::mem::take(&mut answer.headers));
-    let frames = stream::try_unfold(answer, async |mut answer| {
-        Ok(answer.chunk().await?.map(|piece| (Frame::data(piece), answer)))
+    let state = (answer, ended.clone(), ended.drop_guard());
+    let frames = stream::try_unfold(state, async |(mut answer, ended, guard)| {
+        let piece = ended.run_until_cancelled(answer.chunk()).await;
+        let piece = piece.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
+        Ok(piece.map(|piece| (Frame::data(piece), (answer, ended, guard))))
     });
     let mut streamed = Answer::new(BodyExt::boxed_unsync(StreamBody::new(frames)));
     *streamed.status_mut() = status;
