@@ -318,16 +318,32 @@ fn row(row: wire::Row) -> Row {
     Row { key: row.key, value: row.value, version: row.version }
 }
 
+impl Masters {
+    /// The call runs as a task: a timer that another thread polls panics when its runtime shuts down.
+    fn block_on<T: Send + 'static>(
+        &self,
+        call: impl Future<Output = Result<T, StateError>> + Send + 'static,
+    ) -> Result<T, StateError> {
+        let runtime = &self.shared.runtime;
+        runtime.block_on(runtime.spawn(call)).unwrap_or_else(|error| {
+            Err(StateError::Storage { doing: "reach", why: error.to_string() })
+        })
+    }
+}
+
 impl StateStore for Masters {
     fn get(&self, key: &str) -> Result<Option<Row>, StateError> {
-        self.shared.runtime.block_on(Self::get(self, key)).map(|(row, _)| row)
+        let (store, key) = (self.clone(), key.to_owned());
+        self.block_on(async move { Ok(Self::get(&store, &key).await?.0) })
     }
 
     fn list(&self, prefix: &str) -> Result<Vec<Row>, StateError> {
-        self.shared.runtime.block_on(Self::list(self, prefix)).map(|(rows, _)| rows)
+        let (store, prefix) = (self.clone(), prefix.to_owned());
+        self.block_on(async move { Ok(Self::list(&store, &prefix).await?.0) })
     }
 
     fn commit(&self, transaction: Transaction) -> Result<u64, StateError> {
-        self.shared.runtime.block_on(Self::commit(self, transaction))
+        let store = self.clone();
+        self.block_on(async move { Self::commit(&store, transaction).await })
     }
 }
