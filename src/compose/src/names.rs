@@ -135,6 +135,9 @@ impl<'a> Names<'a> {
     fn add(&mut self, &Member { name, node, kind, defaults }: &Member<'a>) -> Checked {
         let invalid = || node.message("a service's name needs 1 to 63 letters, digits, -, _ or .");
         let segment = segment(name).ok_or_else(invalid)?;
+        if kind == Kind::App && ["restart", "tasks", "versions"].contains(&segment.as_str()) {
+            return Err(node.message("Marathon's routes use this word: rename the service, and add this name to its `aliases`"));
+        }
         if let Some((other, _)) = self.0.iter().find(|(_, other)| other.segment == segment) {
             return Err(
                 node.message(format_args!("has the same id as {other}, {segment}: rename one"))

@@ -3,6 +3,7 @@
 //! A new service of `meros deploy` with one replica keeps its files. Several replicas can't have their data there, and
 //! Swarm keeps nothing. A running service stays as it is, so that neither scaling nor an unchanged file restarts it.
 
+use meros_draft::json::items;
 use meros_proto::labels::KEEP_FILES;
 
 use crate::defaults::Defaults;
@@ -26,6 +27,15 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     };
     if keeps {
         service.label(KEEP_FILES, "true");
+    }
+    let has_volume =
+        items(&service.draft.get("container")["volumes"]).any(|it| it["external"].is_object());
+    // Programs such as RabbitMQ keep their data under the host's name, which is otherwise new for each task.
+    if keeps
+        && has_volume
+        && ["hostname", "network_mode", "uts"].iter().all(|it| node.get(it).is_none())
+    {
+        service.parameter("hostname", &format!("{:.63}", service.names.segment));
     }
     if keeps && is_new && deployed.has_docker {
         service.sources.choices.insert(KEY.to_owned(), WITH_DOCKER.to_owned());

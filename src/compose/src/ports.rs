@@ -123,6 +123,16 @@ fn publish(service: &mut Service<'_>, item: &Node) -> Checked {
     } else if port.is_private && address != Ipv4Addr::LOCALHOST {
         service.report.warn(item, format_args!("is published on 127.0.0.1 instead of {address}"));
     }
+    let is_new = service.deployed.sends_folders && !service.deployed.has_app(service.name);
+    if is_new
+        && port.published == "53"
+        && !port.is_private
+        && matches!(service.names.attachment, Attachment::Cluster(_))
+    {
+        return Err(item.message(
+            "the agents' own DNS servers have port 53: publish another one, as in 5353:53",
+        ));
+    }
     port.mode = if port.is_private && port.mode == "host" { "ingress" } else { port.mode };
     let first = port.published.split('-').next().and_then(|port| port.parse().ok());
     if let Some(first) = first.filter(|it| port.mode == "host" && *it != 0 && !OFFERED.contains(it))

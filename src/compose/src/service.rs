@@ -59,7 +59,7 @@ impl Service<'_> {
         // A service that runs has a daemon that its agent doesn't use.
         let is_of_docker = path.ends_with("docker.sock") || path.starts_with("/var/lib/docker");
         match is_of_docker && !self.deployed.has_docker && !self.deployed.has_app(self.name) {
-            true => Err(node.message("no agent has a Docker daemon, so there is no such path: leave this service out, or the mount. Instead of a proxy that reads labels, use --domain")),
+            true => Err(node.message(format!("no agent has a Docker daemon, so there is no {}: leave this service out, or the mount. --domain replaces a proxy that reads labels", path.display()))),
             false => Ok(()),
         }
     }

@@ -5,6 +5,7 @@ use meros_proto::v1::container_info::{DockerInfo, Type};
 use meros_proto::v1::linux_info::IpcMode;
 use meros_proto::v1::r_limit_info::r_limit;
 use meros_proto::{labels, v1};
+use meros_volumes::Storage;
 
 use crate::Privilege::{Capabilities, Host, HostNamespaces, HostNetwork, HostPaths};
 use crate::judge::{Verdict, is_volume, pairs};
@@ -173,9 +174,12 @@ impl Rules {
     /// # Errors
     /// The privilege that it needs.
     pub fn judge_storage(&self, volume: &meros_volumes::Volume) -> Verdict {
-        match volume.is_directory() {
-            true => Ok(()),
-            false => self.need(HostPaths, "a volume with a driver or options"),
+        match volume.storage() {
+            Ok(Storage::Directory) => Ok(()),
+            Ok(Storage::HostPath(path)) => {
+                self.need(HostPaths, &format!("a volume on the host path {path}"))
+            }
+            _ => self.need(HostPaths, "a volume with a driver or options"),
         }
     }
 

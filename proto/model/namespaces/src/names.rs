@@ -87,7 +87,7 @@ impl Rules {
             let served = is_served.then_some(&port.service_port);
             let mut all = port.published_ports.iter().chain(&port.loopback_ports).chain(served);
             if let Some(number) = all.find(|it| !self.spec.owns_port(**it)) {
-                let remedy = format!("`meros namespace update {} --ports`", self.name);
+                let remedy = format!("`meros namespace update {} --ports {number}`", self.name);
                 return Err(self.lacks(&format!(
                     "port {number} to publish; the cluster's admin gives it ports with {remedy}"
                 )));

@@ -51,6 +51,18 @@ fn a_volume_stays_one_when_a_file_appears_in_its_folder() {
 }
 
 #[test]
+fn a_service_with_a_volume_keeps_its_host_name() {
+    for (more, name) in
+        [("volumes: ['./sub:/data']", "a"), ("volumes: ['./sub:/data'], hostname: own", "own")]
+    {
+        let parameters = json!([{"key": "hostname", "value": name}]);
+        project(&format!("image: app, {more}"), &[], None)
+            .assert_has("/container/docker/parameters", &parameters);
+    }
+    assert!(!project("image: app", &[], None).group.to_string().contains("hostname"));
+}
+
+#[test]
 fn what_would_lose_data_is_refused() {
     for (mounts, why) in [
         ("'./app.db:/app.db'", "a database in a single file"),

@@ -185,6 +185,10 @@ impl Change {
             }
             return Ok(());
         };
+        // A time limit says how long to wait.
+        if self.is_of_deploy && self.timeout.is_none() {
+            follower.give_up_at_crashes();
+        }
         let waiting = async {
             if !follower.follow(&marathon, id).await? {
                 return Ok(false);

@@ -47,9 +47,14 @@ pub async fn await_start(cluster: &Cluster, ids: &[String]) -> Result<(), Failur
 async fn await_listening(cluster: &Cluster, id: &str, deadline: Instant) -> Result<(), Failure> {
     let marathon = Api::marathon(&cluster.marathon);
     let mut app = read(&marathon, id).await;
-    let earlier_failure = app["lastTaskFailure"]["taskId"].clone();
+    // On a slow machine the first task may have failed already.
+    let is_down = app["instances"] != 0
+        && app["tasksRunning"] == 0
+        && app["lastTaskFailure"]["version"] == app["version"];
+    let earlier_failure =
+        if is_down { Value::Null } else { app["lastTaskFailure"]["taskId"].clone() };
     let mut found = probe(&marathon, &app).await;
-    if found.closed.is_empty() || items(&app["healthChecks"]).next().is_some() {
+    if found.closed.is_empty() && !is_down || items(&app["healthChecks"]).next().is_some() {
         return Ok(());
     }
     while !found.is_any_open && Instant::now() < deadline {

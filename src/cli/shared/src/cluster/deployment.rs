@@ -29,6 +29,9 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// An app counts as crashing when this many tasks for each instance end after its deployment.
 const FAILURES_MAX: u64 = 3;
 
+/// Tasks may crash until what they need has started.
+const CRASHES_WAIT: Duration = Duration::from_secs(120);
+
 /// An update counts as failed when one agent has tried so often to get its images and files.
 const FETCH_ATTEMPTS_MAX: u64 = 3;
 
@@ -63,6 +66,9 @@ pub struct Follower {
     failed_starts: FailedStarts,
     /// Whether the restart policy of one of the apps gives up at some point.
     may_give_up: bool,
+    gives_up_at_crashes: bool,
+    /// When a task of each app failed last.
+    failed_at: BTreeMap<String, Instant>,
 }
 
 impl Follower {
@@ -82,6 +88,8 @@ impl Follower {
             earlier_fetches: BTreeMap::new(),
             failed_starts: FailedStarts::default(),
             may_give_up: false,
+            gives_up_at_crashes: false,
+            failed_at: BTreeMap::new(),
         }
     }
 
@@ -117,6 +125,7 @@ impl Follower {
                     if keeps_trying || state.count_earlier_up() == 0 {
                         self.check_starts(&state)?;
                     }
+                    self.check_crashes(&state)?;
                     if keeps_trying {
                         self.check_fetches(&state, deployment)?;
                     }
@@ -235,6 +244,26 @@ impl Follower {
         }
         self.check_starts(state)?;
         match self.failed.get(id).is_some_and(|count| *count >= FAILURES_MAX * instances.max(1)) {
+            true => {
+                Err(self.giving_up(&format!("tasks of {id} keep ending: {}", self.failures[id])))
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// Makes a deployment fail whose tasks keep ending. Otherwise it is followed for as long as it lasts.
+    pub fn give_up_at_crashes(&mut self) {
+        self.gives_up_at_crashes = true;
+    }
+
+    fn check_crashes(&self, state: &AppState) -> Result<(), Failure> {
+        let (id, instances) = (state.id(), state.app["instances"].as_u64().unwrap_or(0).max(1));
+        let crashes = self.failed.get(id).is_some_and(|count| *count > FAILURES_MAX * instances);
+        let is_late = self.gives_up_at_crashes && self.began.elapsed() >= CRASHES_WAIT;
+        match crashes
+            && is_late
+            && self.failed_at.get(id).is_some_and(|it| it.elapsed() < 2 * LOOK_INTERVAL)
+        {
             true => {
                 Err(self.giving_up(&format!("tasks of {id} keep ending: {}", self.failures[id])))
             }
@@ -400,7 +429,10 @@ impl Follower {
                 true => {
                     self.failed_starts.note(app, text(&event["taskId"]), text(&event["slaveId"]));
                 }
-                false => *self.failed.entry(app.to_owned()).or_default() += 1,
+                false => {
+                    *self.failed.entry(app.to_owned()).or_default() += 1;
+                    self.failed_at.insert(app.to_owned(), Instant::now());
+                }
             }
             let last = self.failures.insert(app.to_owned(), message.to_owned());
             if last.is_some_and(|last| last == message) && state != "TASK_FINISHED" {
