@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use meros_agent_base::flag_value::{bad, span, value_or_file};
 use meros_agent_containers::additions::AllAdditions;
+use meros_agent_containers::gpus::Gpus;
 use meros_agent_storage::image_volumes::ImageVolumes;
 use meros_agent_storage::limits::Limits;
 use meros_proto::attributes::Attributes;
@@ -63,6 +64,8 @@ pub struct Config {
     pub resources: Option<String>,
     /// The host's attributes, for constraints.
     pub attributes: Attributes,
+    /// Those of the CDI files.
+    pub gpus: Gpus,
     /// Where the host is.
     pub domain: Option<DomainInfo>,
     /// Role of resources that are given none.
@@ -173,7 +176,10 @@ impl TryFrom<Flags> for Config {
         let resources = flags.resources.map(|text| value_or_file(text, "resources")).transpose()?;
         let attributes =
             flags.attributes.map(|text| value_or_file(text, "attributes")).transpose()?;
-        let attributes = Attributes::parse(attributes.as_deref().unwrap_or_default());
+        let gpus = Gpus::find(&flags.cdi_dirs).map_err(|error| bad("cdi-dirs", error))?;
+        // Of two attributes with one name, the first counts.
+        let attributes = Vec::from_iter(attributes.into_iter().chain(gpus.attributes()));
+        let attributes = Attributes::parse(&attributes.join(";"));
         let exe = std::env::current_exe().map_err(ConfigError::Executable)?;
         let config = Self {
             masters,
@@ -186,6 +192,7 @@ impl TryFrom<Flags> for Config {
             hostname: flags.hostname.unwrap_or_else(host_name::own),
             work_dir: flags.work_dir,
             resources,
+            gpus,
             attributes: attributes.map_err(|error| bad("attributes", error))?,
             domain: flags.domain.map(domain).transpose()?,
             default_role: Role::parse(&flags.default_role)
@@ -288,6 +295,7 @@ impl Config {
             reregistration_timeout: self.executor_reregistration,
             additions: AllAdditions::default(),
             image_volumes: ImageVolumes::default(),
+            gpus: self.gpus.clone(),
             limits: Limits::default(),
             networks: None,
             resolver: self.resolver.clone(),

@@ -22,7 +22,8 @@ pub(crate) async fn host(
     work_dir: &WorkDir,
     bound: SocketAddr,
 ) -> Result<Host, RunError> {
-    let total = config.total_of(&resources::detect(work_dir.path()))?;
+    let total = config
+        .total_of(&resources::with_gpus(resources::detect(work_dir.path()), config.gpus.0.len()))?;
     let (ip, masters) = (bound.ip(), config.masters.clone());
     let reachable = spawn_blocking(move || reachable_address(ip, &masters));
     let ip = config.advertise_ip.unwrap_or(reachable.await.unwrap_or(bound.ip()));

@@ -155,6 +155,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_VOLUME_PLUGINS_DIR", value_name = "DIR")]
     pub volume_plugins_dir: Option<PathBuf>,
 
+    /// Offer the GPUs that the CDI files in these folders describe, such as /etc/cdi,/var/run/cdi.
+    #[arg(long, env = "MEROS_CDI_DIRS", value_name = "DIRS", value_delimiter = ',')]
+    pub cdi_dirs: Vec<PathBuf>,
+
     /// Don't put tasks into cgroups, also where the host would let us: nothing limits them then.
     #[arg(long, env = "MEROS_NO_CGROUPS")]
     pub no_cgroups: bool,

@@ -41,6 +41,11 @@ pub fn detect(work_dir: &Path) -> Resources {
     .collect()
 }
 
+/// Adds those of the CDI files, if there are any.
+pub(crate) fn with_gpus(detected: Resources, count: usize) -> Resources {
+    detected.iter().cloned().chain((count > 0).then(|| amount(Name::Gpus, count as u64))).collect()
+}
+
 fn amount(name: Name, amount: u64) -> Resource {
     // What no host has is offered as much as can be said.
     let thousandths = i64::try_from(amount).unwrap_or(i64::MAX).saturating_mul(1000);

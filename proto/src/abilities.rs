@@ -41,6 +41,8 @@ pub enum Ability {
     DockerRuntimes,
     /// The users beside root whose tasks may have `userns=host`. Without the entry, only a daemon has that option.
     TrustedUsers,
+    /// Both runtimes give tasks the GPUs of CDI files.
+    Gpus,
 }
 
 impl Ability {
@@ -63,6 +65,7 @@ impl Ability {
             Self::DockerLogDrivers => "docker-log-drivers",
             Self::DockerRuntimes => "docker-runtimes",
             Self::TrustedUsers => "trusted-users",
+            Self::Gpus => "gpus",
         }
     }
 

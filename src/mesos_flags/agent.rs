@@ -182,7 +182,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("network_link_speed", Value, Idle(BRIDGES)),
     flag("network_rate_statistics_interval", Value, Idle(BRIDGES)),
     flag("network_rate_statistics_window", Value, Idle(BRIDGES)),
-    flag("nvidia_gpu_devices", Value, Idle("there are no GPUs yet")),
+    flag("nvidia_gpu_devices", Value, Idle("the agent offers the GPUs of its CDI files")),
     flag("oversubscribed_resources_interval", Value, Built),
     flag("perf_duration", Value, Idle(NO_PERF)),
     flag("perf_events", Value, Idle(NO_PERF)),

@@ -62,6 +62,8 @@ pub const VOLUMES: &str = "cluster-volumes-v1";
 
 /// The directory in it with the `VOLUME`s of images that are kept for restarts.
 pub const IMAGE_VOLUMES: &str = "image-volumes-v1";
+/// For each container, the names of its GPUs.
+pub const GPUS: &str = "gpus-v1";
 
 /// Each container's copy of the files that were sent to the cluster for it.
 pub const SENT_FILES: &str = "sent-files-v1";

@@ -19,8 +19,10 @@ pub struct Additions {
     pub mounts: Vec<Mount>,
     /// For variables and pulls.
     pub values: Vec<(SecretId, Text)>,
-    /// Those of plugins.
+    /// Those of plugins and GPUs.
     pub variables: BTreeMap<String, Text>,
+    /// The device files of its GPUs.
+    pub devices: Vec<crate::gpus::Node>,
 }
 
 /// The name and the key of a reference.

@@ -10,6 +10,7 @@ pub mod additions;
 pub mod containerizer;
 pub mod daemon_networks;
 pub mod fetcher;
+pub mod gpus;
 pub mod host_probes;
 pub mod launcher;
 pub mod names;

@@ -58,6 +58,8 @@ pub struct Config {
     pub runtimes: BTreeSet<RuntimeKind>,
     /// Why the built-in runtime can't create namespaces, with the remedy.
     pub without_namespaces: Option<String>,
+    /// It prepares GPUs for the containers of every runtime.
+    pub has_gpus: bool,
 }
 
 impl Default for Config {
@@ -73,6 +75,7 @@ impl Default for Config {
             resources: Resources::new(),
             runtimes: BTreeSet::from([RuntimeKind::Mesos]),
             without_namespaces: None,
+            has_gpus: false,
         }
     }
 }
@@ -125,7 +128,8 @@ impl Agent {
             holdings: Holdings::new(config.resources.clone()),
             lent: Resources::new(),
             operations: BTreeMap::new(),
-            runtimes: Runtimes::new(&config.runtimes, config.without_namespaces.clone()),
+            runtimes: Runtimes::new(&config.runtimes, config.without_namespaces.clone())
+                .with_gpus(config.has_gpus),
             config,
             id: None,
             boot_id: None,

@@ -106,6 +106,7 @@ impl TaskSpec {
         let problem =
             problem.or_else(|| (!ours && has_volumes(info.container.as_deref())).then(unmounted));
         let resources = Resources::from_protos(&info.resources)?;
+        let has_gpus = !resources.gpus().is_zero();
         let announced = info.discovery.as_ref().and_then(|discovery| discovery.ports.as_ref());
         Ok(Self {
             key: TaskKey { framework, task },
@@ -123,6 +124,7 @@ impl TaskSpec {
                     || has_own_secrets(&info)
                     || has_volumes(info.container.as_deref())
                     || has_plugins
+                    || has_gpus
                     || has_files),
             executor: executor.map(Arc::new),
             needs,

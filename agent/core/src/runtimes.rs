@@ -13,6 +13,8 @@ pub(crate) struct Runtimes {
     capabilities: BTreeMap<RuntimeKind, Option<Capabilities>>,
     /// Why the built-in one has no images, mounts and networks.
     without_namespaces: Option<String>,
+    /// All of them get GPUs from the agent.
+    has_gpus: bool,
     /// Those whose daemon doesn't answer.
     down: BTreeSet<RuntimeKind>,
     /// What the Docker daemon has. It is only passed on to the master.
@@ -30,11 +32,16 @@ impl Runtimes {
         Self {
             capabilities: kinds.iter().map(|kind| (*kind, initially(*kind))).collect(),
             without_namespaces,
+            has_gpus: false,
             down: BTreeSet::new(),
             docker_inventory: Vec::new(),
             network_outage: None,
             csi_drivers: Vec::new(),
         }
+    }
+
+    pub(crate) fn with_gpus(self, has_gpus: bool) -> Self {
+        Self { has_gpus, ..self }
     }
 
     /// The entries of the agent's list of runtimes that change while it runs. The link has one field for them.
@@ -77,7 +84,9 @@ impl Runtimes {
             });
         };
         let capabilities = capabilities.as_ref()?;
-        let lacking = needs.features.iter().find(|feature| !capabilities.has(**feature))?;
+        let has =
+            |feature| capabilities.has(feature) || (feature == Feature::Gpus && self.has_gpus);
+        let lacking = needs.features.iter().find(|feature| !has(**feature))?;
         let needs_namespaces = needs.runtime == RuntimeKind::Mesos
             && !matches!(lacking, Feature::Gpus | Feature::VolumeDrivers);
         Some(match self.without_namespaces.as_ref().filter(|_| needs_namespaces) {

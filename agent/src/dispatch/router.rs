@@ -9,6 +9,7 @@ use meros_agent_containers::containerizer::Containerizer;
 use meros_agent_containers::runtimes::{Order, Runtimes};
 use meros_agent_core::Agent;
 use meros_agent_core::effect::{Launch, LaunchExecutor, UpdateExecutor};
+use meros_agent_core::executors::Kind;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::ids::ContainerId;
 
@@ -66,6 +67,10 @@ impl Router {
         order: Box<LaunchExecutor>,
         token: Option<String>,
     ) -> Result<(), String> {
+        let has_gpus = !self.settings.gpus.0.is_empty() && !order.resources.gpus().is_zero();
+        if has_gpus && order.executor.kind == Kind::Custom {
+            return Err("this agent can't give GPUs to a custom executor".to_owned());
+        }
         match self.place(&order.container, order.executor.runtime) {
             Some(kind) => self.others.order(kind, Order::LaunchExecutor(order, token)),
             None => {

@@ -77,6 +77,7 @@ pub(crate) fn launch_spec(
         volumes,
         files: additions.files(),
         mounts: additions.mounts(),
+        gpus: settings.gpus.access(&additions.devices),
         image_volumes: image_volumes::folder_of(&host.work_dir, launch, &task),
         limits: limits::of_task(&launch.task.resources, &task.limits, overhead, settings.cfs_quota),
         command,

@@ -30,8 +30,13 @@ pub(crate) fn prepare(
     let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     settings.networks.iter().for_each(|it| it.announce(&spec));
-    let info: v1::TaskInfo =
+    let mut info: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &launch.task.encoded).map_err(|it| it.to_string())?;
+    if !spec.gpus.granted.is_empty() {
+        // Otherwise the daemon would choose GPUs too.
+        info.resources.retain(|it| it.name() != "gpus");
+        add_devices(&mut spec);
+    }
     let volumes = mounts(spec.volumes, spec.files, spec.mounts);
     let env = environment::in_container(settings, launch, &spec.command);
     let key = &launch.task.key;
@@ -115,6 +120,14 @@ fn admit(settings: &LaunchSettings, spec: &mut LaunchSpec) -> Result<(), String>
         docker.parameters.insert(0, limit);
     }
     Ok(())
+}
+
+fn add_devices(spec: &mut LaunchSpec) {
+    let Some(docker) = spec.info.as_mut().and_then(|it| it.docker.as_mut()) else { return };
+    for node in spec.gpus.granted.iter().filter(|it| it.on_host().exists()) {
+        let value = format!("{}:{}:rw", node.on_host().display(), node.path.display());
+        docker.parameters.push(v1::Parameter { key: Some("device".into()), value: Some(value) });
+    }
 }
 
 /// Without nftables, an agent on loopback has Docker listen only there for private ports.

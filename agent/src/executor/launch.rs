@@ -94,6 +94,12 @@ pub(crate) fn launch_spec(
         info: info.container,
         files: additions.files(),
         mounts: additions.mounts(),
+        // The tasks of a default executor would inherit its restriction.
+        gpus: if executor.kind == Kind::Custom {
+            settings.gpus.access(&[])
+        } else {
+            Default::default()
+        },
         image_volumes: None,
         volumes: own_volumes(&host.work_dir, resources, tasks),
     })

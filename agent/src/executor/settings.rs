@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use meros_agent_containers::additions::AllAdditions;
 use meros_agent_containers::daemon_networks::DaemonNetworks;
+use meros_agent_containers::gpus::Gpus;
 use meros_agent_services::Resolver;
 use meros_agent_storage::image_volumes::ImageVolumes;
 use meros_agent_storage::limits::Limits;
@@ -40,6 +41,7 @@ pub(crate) struct LaunchSettings {
     /// What was prepared for each container.
     pub(crate) additions: AllAdditions,
     pub(crate) image_volumes: ImageVolumes,
+    pub(crate) gpus: Gpus,
     pub(crate) limits: Limits,
     /// `None`: the agent has no part in the cluster's networks.
     pub(crate) networks: Option<Arc<DaemonNetworks>>,

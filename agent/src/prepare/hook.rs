@@ -22,6 +22,7 @@ pub(crate) struct Job {
     pub(super) secrets: Vec<(Target, v1::Secret)>,
     /// What plugins learn of a task that asks for any.
     pub(super) task: Option<Task>,
+    pub(super) gpus: usize,
 }
 
 /// What a secret becomes.
@@ -38,6 +39,7 @@ impl Job {
         let info = wire::decode(Encoding::Protobuf, &task.encoded).map_err(|it| it.to_string())?;
         Ok(Self {
             task: for_plugins(&spec, task),
+            gpus: task.resources.gpus().as_f64() as usize,
             ..Self::new(spec, places::of_own_container(&info))
         })
     }
@@ -58,6 +60,7 @@ impl Job {
             spec,
             secrets: secrets.map(|(place, secret)| (target(place), secret.clone())).collect(),
             task: None,
+            gpus: 0,
         }
     }
 }

@@ -7,6 +7,7 @@
 //! that crashes in between prepares again and starts nothing twice. What was prepared is released when the
 //! container's end is on record.
 
+mod gpus;
 mod hook;
 mod merged_volume;
 mod plugins;
@@ -16,6 +17,7 @@ mod sent_files;
 mod uris;
 mod volumes;
 
+pub(crate) use gpus::GpuGrants;
 pub(crate) use hook::{Hook, Job};
 pub(crate) use plugins::TaskPlugins;
 pub(crate) use preparer::{Preparations, Preparer};

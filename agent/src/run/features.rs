@@ -27,7 +27,7 @@ use crate::dispatch::{Driver, start_runtimes};
 use crate::error::RunError;
 use crate::executor::settings::LaunchSettings;
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
-use crate::prepare::{FileCopies, Hook, TaskPlugins};
+use crate::prepare::{FileCopies, GpuGrants, Hook, TaskPlugins};
 use crate::usage::{self, Meter, Source};
 
 pub(super) struct Features {
@@ -96,6 +96,7 @@ impl Features {
         vec![
             Box::new(Secrets::new(folder, client, self.places(), config.containers.userns_remap)),
             Box::new(Arc::clone(&self.volumes)),
+            Box::new(GpuGrants::new(config.gpus.clone(), self.host.work_dir.join(work_dir::GPUS))),
             Box::new(self.steps.clone()),
             Box::new(FileCopies {
                 folder: self.host.work_dir.join(work_dir::SENT_FILES),

@@ -45,6 +45,7 @@ pub(super) fn core(
         executor_reregistration: config.executor_reregistration,
         resources: host.resources.clone(),
         runtimes: kinds,
+        has_gpus: !config.gpus.0.is_empty(),
         without_namespaces: Privileges::obstacle().map(|why| format!("{why} {SEE_DOCTOR}")),
         ..meros_agent_core::Config::default()
     };
@@ -68,6 +69,7 @@ pub(super) fn runtime_features(
     let has = [
         (kinds.contains(&RuntimeKind::Mesos), Ability::Commands.name()),
         (runs_images(), Ability::Images.name()),
+        (!config.gpus.0.is_empty(), Ability::Gpus.name()),
         (true, meros_volumes::AGENT_RUNTIME),
         (kinds.contains(&RuntimeKind::Docker), Ability::Docker.name()),
         (config.networks.cluster_network, meros_namespaces::CLUSTER_NETWORK),

@@ -86,6 +86,7 @@ pub(crate) fn config(work_dir: &tempfile::TempDir, master: SocketAddr) -> Config
         sandbox_directory: "/mnt/mesos/sandbox".to_owned(),
         secrets_dir: None,
         volume_plugins_dir: None,
+        gpus: Default::default(),
         plugins_dir: None,
         fetcher: FetcherSettings::default(),
         gc: GcSettings { headroom: 0.0, ..GcSettings::default() },

@@ -247,6 +247,7 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
         // One task's output mustn't fill the disk. A converted agent keeps all, as it did.
         if found.ran_as.is_none() {
             prefer("CONTAINER_LOG_MAX_SIZE", &"10MB");
+            prefer("CDI_DIRS", &"/etc/cdi,/var/run/cdi");
         }
     } else if role == Role::Master
         && found.ran_as.is_none()
@@ -262,6 +263,9 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
         prefer("MESOS_AUTHENTICATION_PRINCIPAL", &role.name());
         if found.ran_as.is_none() {
             prefer("PORT", if role == Role::Marathon { &MARATHON_PORT } else { &BATCH_PORT });
+        }
+        if found.ran_as.is_none() && role == Role::Marathon {
+            prefer("GPU_SCHEDULING_BEHAVIOR", &"sparing");
         }
         // Chronos's default would become the limit of a job that names no disk.
         if found.ran_as.is_none() && role == Role::Batch {

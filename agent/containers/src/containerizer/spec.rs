@@ -28,6 +28,8 @@ pub struct LaunchSpec {
     pub files: Vec<AddedFile>,
     /// Its volumes of the cluster.
     pub mounts: Vec<Mount>,
+    /// What it gets of the host's GPUs.
+    pub gpus: crate::gpus::DeviceAccess,
     /// The folder that keeps the `VOLUME`s of its image. Without one they are ordinary directories.
     pub image_volumes: Option<PathBuf>,
     /// How it relates to other containers.
@@ -91,6 +93,7 @@ impl LaunchSpec {
             volumes: Vec::new(),
             files: Vec::new(),
             mounts: Vec::new(),
+            gpus: Default::default(),
             nesting: Nesting::None,
             labels: Vec::new(),
             search_domains: Vec::new(),

@@ -1,5 +1,5 @@
 //! The devices that a container with an image may open: by an eBPF program on its v2 cgroup, or else by
-//! v1's controller, which costs a further cgroup.
+//! v1's controller, which costs a further cgroup. One without an image may open all but the GPUs of others.
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
@@ -15,6 +15,12 @@ pub(super) struct Devices {
     has_bpf: OnceLock<bool>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Allow,
+    Deny,
+}
+
 /// `None` matches every number.
 struct Rule<'a> {
     is_block: bool,
@@ -26,7 +32,13 @@ struct Rule<'a> {
 impl Isolator for Devices {
     fn prepare(&self, container: &Container<'_>, plan: &mut Plan) -> Result<(), String> {
         if container.image.is_none() {
-            return Ok(());
+            let denied = container.spec.gpus.denied.iter();
+            let rules = Vec::from_iter(denied.filter_map(|path| Rule::of(path, "rwm").ok()));
+            return if rules.is_empty() {
+                Ok(())
+            } else {
+                self.restrict(container, plan, &rules, Verdict::Deny)
+            };
         }
         // null, zero, full, random, urandom, tty, ptmx and pseudoterminals.
         let standard = [
@@ -50,12 +62,34 @@ impl Isolator for Devices {
             rules.push(Rule::of(host, access)?);
             plan.mount(MountSource::Host(c_text(host)?), &c_text(inside)?);
         }
+        // Some of a driver's files appear only when a part of it is first used.
+        for node in container.spec.gpus.granted.iter().filter(|it| it.on_host().exists()) {
+            rules.push(Rule::of(node.on_host(), "rw")?);
+            plan.mount(MountSource::Host(c_text(node.on_host())?), &c_text(&node.path)?);
+        }
+        self.restrict(container, plan, &rules, Verdict::Allow)
+    }
+}
+
+impl Devices {
+    /// Devices that match no rule get the other verdict.
+    fn restrict(
+        &self,
+        container: &Container<'_>,
+        plan: &mut Plan,
+        rules: &[Rule<'_>],
+        verdict: Verdict,
+    ) -> Result<(), String> {
         let id = container.spec.container.as_str();
-        let (unified, program) = (container.cgroups.unified(id), program(&rules));
+        let (unified, program) = (container.cgroups.unified(id), program(rules, verdict));
         let has_bpf = || *self.has_bpf.get_or_init(|| DevicePrograms::can_load(&program));
         if container.cgroups.version("devices").is_some() && !(unified.is_some() && has_bpf()) {
-            let allowed = rules.iter().map(|rule| ("devices.allow", rule.text()));
-            let settings = [("devices.deny", "a".to_owned())].into_iter().chain(allowed).collect();
+            let (others, file) = match verdict {
+                Verdict::Allow => (Some(("devices.deny", "a".to_owned())), "devices.allow"),
+                Verdict::Deny => (None, "devices.deny"),
+            };
+            let settings =
+                others.into_iter().chain(rules.iter().map(|rule| (file, rule.text()))).collect();
             container.cgroups.limit(&mut plan.cgroups, id, "devices", settings)?;
         } else if let Some(cgroup) = unified {
             plan.setup.steps.push(SetupStep::RestrictDevices { cgroup: c_text(cgroup)?, program });
@@ -93,7 +127,7 @@ impl<'a> Rule<'a> {
 }
 
 /// Register 1 points to three words: access and type as bits, major and minor.
-fn program(rules: &[Rule<'_>]) -> Vec<u64> {
+fn program(rules: &[Rule<'_>], verdict: Verdict) -> Vec<u64> {
     const LOAD_WORD: u64 = 0x61;
     const SKIP_IF_ANY_BIT: u64 = 0x45;
     const SKIP_UNLESS_EQUAL: u64 = 0x55;
@@ -116,12 +150,12 @@ fn program(rules: &[Rule<'_>]) -> Vec<u64> {
             (SKIP_UNLESS_EQUAL, 3, rule.major),
             (SKIP_UNLESS_EQUAL, 4, rule.minor),
         ];
-        let mut block = vec![instruction(SET, 0, 0, 1), EXIT];
+        let mut block = vec![instruction(SET, 0, 0, u32::from(verdict == Verdict::Allow)), EXIT];
         for (code, register, value) in tests {
             block.splice(..0, value.map(|value| instruction(code, register, block.len(), value)));
         }
         program.extend(block);
     }
-    program.extend([instruction(SET, 0, 0, 0), EXIT]);
+    program.extend([instruction(SET, 0, 0, u32::from(verdict == Verdict::Deny)), EXIT]);
     program
 }

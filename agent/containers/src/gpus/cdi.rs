@@ -1,0 +1,147 @@
+//! Reads CDI files, in YAML or JSON. Their hooks aren't run. Blocks.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use super::Gpu;
+
+#[derive(Debug, thiserror::Error)]
+#[error("read the CDI file {}: {why}", .file.display())]
+pub struct CdiError {
+    file: PathBuf,
+    why: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Spec {
+    kind: String,
+    #[serde(default)]
+    devices: Vec<Device>,
+    #[serde(default)]
+    container_edits: Edits,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Device {
+    name: String,
+    #[serde(default)]
+    container_edits: Edits,
+}
+
+/// What a container needs for a device.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Edits {
+    /// Each is `NAME=VALUE`.
+    pub env: Vec<String>,
+    pub device_nodes: Vec<Node>,
+    mounts: Vec<Mount>,
+}
+
+/// A device file.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Node {
+    /// In the container.
+    pub path: PathBuf,
+    host_path: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Mount {
+    host_path: PathBuf,
+    container_path: PathBuf,
+}
+
+impl Node {
+    pub fn on_host(&self) -> &Path {
+        self.host_path.as_deref().unwrap_or(&self.path)
+    }
+}
+
+impl Edits {
+    /// The file of the host for each path in the container.
+    ///
+    /// Programs look for `libcuda.so.1`, and only `libcuda.so.550.54` is named; a hook would make the link. So a
+    /// library also gets the names of the host's links to it.
+    pub fn files(&self) -> BTreeMap<PathBuf, PathBuf> {
+        let mut all = BTreeMap::new();
+        let mut links_in = BTreeMap::new();
+        for Mount { host_path, container_path } in
+            self.mounts.iter().filter(|it| it.host_path.exists())
+        {
+            all.insert(container_path.clone(), host_path.clone());
+            let is_library = host_path.to_string_lossy().contains(".so");
+            let (Some(folder), Ok(real)) =
+                (host_path.parent().filter(|_| is_library), host_path.canonicalize())
+            else {
+                continue;
+            };
+            for (link, _) in links_in
+                .entry(folder)
+                .or_insert_with(|| links(folder))
+                .iter()
+                .filter(|it| it.1 == real)
+            {
+                all.insert(container_path.with_file_name(link), host_path.clone());
+            }
+        }
+        all
+    }
+}
+
+/// The names of a folder's links, with the files that they lead to.
+fn links(folder: &Path) -> Vec<(PathBuf, PathBuf)> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let links = entries.filter(|it| it.file_type().is_ok_and(|it| it.is_symlink()));
+    links.filter_map(|it| Some((it.file_name().into(), it.path().canonicalize().ok()?))).collect()
+}
+
+pub(super) fn gpus_in(folders: &[PathBuf]) -> Result<Vec<Gpu>, CdiError> {
+    let mut by_kind = BTreeMap::new();
+    for folder in folders {
+        let mut files = Vec::from_iter(
+            fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path()),
+        );
+        files.retain(|it| it.extension().is_some_and(|it| it == "json" || it == "yaml"));
+        files.sort();
+        for file in files {
+            let text = meros_runtime::text_file::read(&file).map_err(|error| error.to_string());
+            let spec = text.and_then(|text| {
+                serde_saphyr::from_str::<Spec>(&text).map_err(|error| error.to_string())
+            });
+            let spec = spec.map_err(|why| CdiError { file, why })?;
+            if spec.kind.ends_with("/gpu") {
+                by_kind.insert(spec.kind.clone(), spec);
+            }
+        }
+    }
+    Ok(by_kind.into_values().flat_map(gpus_of).collect())
+}
+
+/// The vendors' tools list each GPU by number and again by UUID, and add `all`.
+fn gpus_of(Spec { kind, mut devices, container_edits: common }: Spec) -> Vec<Gpu> {
+    devices.retain(|it| it.name != "all" && !it.container_edits.device_nodes.is_empty());
+    devices.sort_by_key(|it| it.name.parse::<u32>().unwrap_or(u32::MAX));
+    let mut gpus = Vec::<Gpu>::new();
+    for Device { name, container_edits: own } in devices {
+        let edits = Edits {
+            env: [common.env.clone(), own.env].concat(),
+            device_nodes: [common.device_nodes.clone(), own.device_nodes].concat(),
+            mounts: [common.mounts.clone(), own.mounts].concat(),
+        };
+        // A file outlasts a card that was taken out.
+        let is_present =
+            edits.device_nodes[common.device_nodes.len()..].iter().all(|it| it.on_host().exists());
+        if is_present && gpus.iter().all(|it| it.edits.device_nodes != edits.device_nodes) {
+            gpus.push(Gpu { name: format!("{kind}={name}"), edits });
+        }
+    }
+    gpus
+}
