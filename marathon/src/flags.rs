@@ -196,7 +196,7 @@ pub struct Flags {
     #[arg(long, env = "MEROS_DRAINING_SECONDS", value_name = "SECONDS", default_value_t = 0)]
     pub draining_seconds: u64,
 
-    /// Who may run on agents with GPUs: apps that need them (restricted) or all (unrestricted).
+    /// Who may run on agents with GPUs: apps that need them (restricted), also others that leave the GPUs room (sparing), or all (unrestricted).
     #[arg(long, env = "MEROS_GPU_SCHEDULING_BEHAVIOR", value_name = "WHICH",
           default_value = "restricted", value_parser = gpu_scheduling)]
     pub gpu_scheduling_behavior: GpuScheduling,
@@ -238,8 +238,9 @@ fn accepted_roles(text: &str) -> Result<AcceptedRoles, String> {
 fn gpu_scheduling(text: &str) -> Result<GpuScheduling, String> {
     match text {
         "restricted" => Ok(GpuScheduling::Restricted),
+        "sparing" => Ok(GpuScheduling::Sparing),
         "unrestricted" => Ok(GpuScheduling::Unrestricted),
-        _ => Err("must be restricted or unrestricted".to_owned()),
+        _ => Err("must be restricted, sparing or unrestricted".to_owned()),
     }
 }
 

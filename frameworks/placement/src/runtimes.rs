@@ -34,6 +34,7 @@ pub struct Runtimes {
     has_built_in: bool,
     /// The built-in runtime has images, mounts and networks.
     has_images: bool,
+    has_gpus: bool,
     has_daemon: bool,
     is_daemon_down: bool,
     architecture: Option<String>,
@@ -72,6 +73,7 @@ pub struct RuntimeNeeds {
     /// Its namespace confines it, and lets it use these networks of hosts.
     confined_to: Option<BTreeSet<String>>,
     has_namespaces: bool,
+    has_gpus: bool,
     architecture: Option<String>,
     /// Why the built-in runtime can't run it.
     built_in_refusal: Option<String>,
@@ -103,6 +105,7 @@ impl Runtimes {
             for_namespaces: Abilities::of(entries),
             has_built_in: has(Ability::Commands.name()),
             has_images: has(Ability::Images.name()),
+            has_gpus: has(Ability::Gpus.name()),
             has_daemon: has(Ability::Docker.name()),
             is_daemon_down: has(DOCKER_DOWN),
             architecture: value(Ability::Arch),
@@ -177,9 +180,8 @@ impl RuntimeNeeds {
 
     /// The same with GPUs.
     #[must_use]
-    pub fn with_gpus(mut self) -> Self {
-        self.built_in_refusal.get_or_insert_with(|| "GPUs need a Docker daemon".to_owned());
-        self
+    pub fn with_gpus(self) -> Self {
+        Self { has_gpus: true, ..self }
     }
 
     /// The same for a task that names `user`. A user that was named before stays.
@@ -216,6 +218,7 @@ impl RuntimeNeeds {
             has_secrets: self.has_secrets || other.has_secrets,
             has_volumes: self.has_volumes || other.has_volumes,
             has_namespaces: self.has_namespaces || other.has_namespaces,
+            has_gpus: self.has_gpus || other.has_gpus,
             architecture: self.architecture.or(other.architecture),
             built_in_refusal: self.built_in_refusal.or(other.built_in_refusal),
             controllers: &self.controllers | &other.controllers,
@@ -254,6 +257,9 @@ impl RuntimeNeeds {
         }
         if !self.is_docker && !runtimes.has_built_in {
             return Some("it isn't a Docker container, and the agent runs only those".to_owned());
+        }
+        if self.has_gpus && !runtimes.has_gpus {
+            return Some("the agent has no CDI file with GPUs".to_owned());
         }
         if self.has_namespaces && !runtimes.has_images {
             let what = match self.is_docker {

@@ -85,6 +85,8 @@ pub enum GpuScheduling {
     /// Apps that need GPUs, and those with the label `GPU_SCHEDULING_BEHAVIOR=unrestricted`.
     #[default]
     Restricted,
+    /// Also other apps, as long as the free GPUs keep CPUs and memory.
+    Sparing,
     /// All apps.
     Unrestricted,
 }

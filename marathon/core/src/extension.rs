@@ -56,6 +56,6 @@ impl Marathon {
         dead_hosts::review(self, now, changed, out);
         self.review_agents(now, changed, out);
         self.reconsider_balance(changed);
-        self.review_demand(now, changed);
+        self.review_demand(now);
     }
 }

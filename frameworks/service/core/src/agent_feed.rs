@@ -88,6 +88,7 @@ pub struct AgentFeed {
     runtimes: BTreeMap<Option<Arc<Runtimes>>, usize>,
     has_new_runtimes: bool,
     absent: Arc<BTreeSet<AgentId>>,
+    with_gpus: BTreeSet<AgentId>,
     /// Of all agents. The runtimes of each have it.
     cni_networks: Arc<BTreeSet<String>>,
 }
@@ -155,6 +156,11 @@ impl AgentFeed {
         &self.absent
     }
 
+    /// The agents that have GPUs.
+    pub fn with_gpus(&self) -> &BTreeSet<AgentId> {
+        &self.with_gpus
+    }
+
     /// Adds what only the feed says to an agent from an offer or a list.
     pub fn complete(&self, agent: &mut Agent) {
         let known = self.get(&agent.id).and_then(|known| known.agent.as_ref());
@@ -201,6 +207,10 @@ impl AgentFeed {
         if self.agents.get(&id) == known.as_ref() {
             return None;
         }
+        match known.as_ref().is_some_and(|it| !it.total.gpus().is_zero()) {
+            true => self.with_gpus.insert(id.clone()),
+            false => self.with_gpus.remove(&id),
+        };
         let is_absent = known.as_ref().is_some_and(|it| it.state.is_absent());
         if is_absent != self.absent.contains(&id) {
             let absent = Arc::make_mut(&mut self.absent);

@@ -3,7 +3,7 @@
 //! An app is one demand. A global app has a further one for each agent that has lost its instance,
 //! because each has its own back-off and place.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,13 +41,11 @@ impl fmt::Display for Key {
 #[derive(Debug)]
 pub(crate) struct ReportedDemand {
     reporter: DemandReporter<Key>,
-    /// Without any, an app that has no constraints can use every agent.
-    gpu_agents: BTreeSet<AgentId>,
 }
 
 impl Default for ReportedDemand {
     fn default() -> Self {
-        Self { reporter: DemandReporter::new(KeepPlaces::All), gpu_agents: BTreeSet::new() }
+        Self { reporter: DemandReporter::new(KeepPlaces::All) }
     }
 }
 
@@ -89,13 +87,7 @@ impl Marathon {
     }
 
     /// Other agents may qualify for the demand.
-    pub(crate) fn review_demand(&mut self, now: Now, changed: &[AgentId]) {
-        for id in changed {
-            match self.agents.get(id).is_some_and(|known| !known.total.gpus().is_zero()) {
-                true => self.demand.gpu_agents.insert(id.clone()),
-                false => self.demand.gpu_agents.remove(id),
-            };
-        }
+    pub(crate) fn review_demand(&mut self, now: Now) {
         self.demand.reporter.agents_changed(now.mono);
     }
 
@@ -236,7 +228,7 @@ impl Marathon {
             && homes.is_none()
             && spec.placement.affinities.is_empty()
             && self.connection.region().is_none()
-            && self.demand.gpu_agents.is_empty()
+            && self.agents.with_gpus().is_empty()
             && self.agents.refusals(self.queue.rules_of(spec).needs()).is_empty()
             && self.agents.outages(self.queue.rules_of(spec).needs()).is_empty()
         {
@@ -245,11 +237,12 @@ impl Marathon {
         let mut round = Round::default();
         let it = self.candidate(&mut round, Arc::clone(spec), Change::default());
         let mut qualifies = |agent: &Agent| {
-            let total = self.agents.get(&agent.id).map(|known| &known.total);
+            // A hold would take what the GPUs keep.
+            let is_kept = self.agents.with_gpus().contains(&agent.id) && self.yields_to_gpus(spec);
             !it.rules.excludes(agent, self.connection.region())
                 && it.rules.outage(agent).is_none()
                 && it.rules.broken(agent, &it.neighbours).is_none()
-                && !total.is_some_and(|total| self.is_kept_for_gpus(total, spec))
+                && !is_kept
                 && round.locations.allow(&self.instances, &it.relations, agent)
         };
         let Some(homes) = homes else { return Qualifying::those(&self.agents, qualifies) };

@@ -193,7 +193,7 @@ impl Marathon {
     ) -> Option<Cause> {
         let rules = self.queue.rules_of(spec);
         let alone = rules.neighbours(std::iter::empty());
-        if !self.objections(now, &open.offer, spec, &rules, &alone).is_empty() {
+        if !self.objections(now, open, spec, &rules, &alone).is_empty() {
             return None;
         }
         let coverage = self.vacancies.0.get(&spec.id);

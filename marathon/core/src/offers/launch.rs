@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_placement::{Agent, Neighbours, Rules, TakenResources};
+use meros_placement::{Agent, Neighbours, Rules, TakenResources, ignores_gpus, strands_gpus};
+use meros_proto::ids::AgentId;
 use meros_proto::labels::ENV_PREFIX;
-use meros_proto::resources::{Resources, Scalar};
+use meros_proto::resources::Resources;
 use meros_proto::time::Now;
 use meros_proto::v1;
 use meros_proto::v1::offer::{Operation, operation};
@@ -77,11 +78,11 @@ impl Marathon {
         self.queue.has_token() && open.uses() < self.config.max_instances_per_offer
     }
 
-    /// What speaks against the agent of an offer, whatever resources it has free.
+    /// What speaks against the agent of an offer, even if the app's resources are free there.
     pub(crate) fn objections(
         &self,
         now: Now,
-        offer: &Offer,
+        OpenOffer { offer, free, .. }: &OpenOffer,
         spec: &RunSpec,
         rules: &Rules,
         neighbours: &Neighbours,
@@ -89,7 +90,7 @@ impl Marathon {
         let is_excluded = rules.excludes(&offer.agent, self.connection.region())
             || rules.outage(&offer.agent).is_some()
             || rules.broken(&offer.agent, neighbours).is_some();
-        let is_scarce = self.is_kept_for_gpus(&offer.resources, spec);
+        let is_scarce = self.is_kept_for_gpus(&offer.agent.id, free, spec);
         let all = [
             (is_excluded, NoMatch::UnfulfilledConstraint),
             (self.is_in_maintenance(now, offer), NoMatch::AgentMaintenance),
@@ -104,14 +105,28 @@ impl Marathon {
             && rules.broken(agent, &rules.neighbours(std::iter::empty())).is_none()
     }
 
-    /// Whether an agent with GPUs is reserved for apps that need them, or that ask for it by label
-    /// (`--gpu_scheduling_behavior restricted`).
-    pub(super) fn is_kept_for_gpus(&self, resources: &Resources, spec: &RunSpec) -> bool {
-        let asks = |how: &String| how == "unrestricted";
+    /// Whether what is `free` on an agent is reserved for apps that need GPUs (`--gpu_scheduling_behavior`).
+    pub(super) fn is_kept_for_gpus(
+        &self,
+        agent: &AgentId,
+        free: &Resources,
+        spec: &RunSpec,
+    ) -> bool {
+        if free.gpus().is_zero() || !self.yields_to_gpus(spec) {
+            return false;
+        }
+        let tasks = || spec.containers().iter().map(|it| &it.task).chain([spec]);
+        let (cpus, mem) = (tasks().map(|it| it.cpus).sum(), tasks().map(|it| it.mem).sum());
+        let total = self.agents.get(agent).map_or(free, |it| &it.total);
         self.config.gpu_scheduling == GpuScheduling::Restricted
-            && resources.gpus() > Scalar::ZERO
+            || strands_gpus(total, free, cpus, mem)
+    }
+
+    /// Whether an app needs no GPUs, and hasn't asked to run beside them all the same.
+    pub(super) fn yields_to_gpus(&self, spec: &RunSpec) -> bool {
+        self.config.gpu_scheduling != GpuScheduling::Unrestricted
             && !spec.global
-            && !spec.labels.get("GPU_SCHEDULING_BEHAVIOR").is_some_and(asks)
+            && !ignores_gpus(&spec.labels)
             && spec.gpus == 0
             && spec.containers().iter().all(|it| it.task.gpus == 0)
     }

@@ -214,7 +214,7 @@ impl Marathon {
     ) -> Result<TakenResources, Vec<NoMatch>> {
         let Candidate { spec, rules, relations, needs, need, neighbours, with_old, .. } = candidate;
         let open = &round.offers[at];
-        let mut reasons = self.objections(now, &open.offer, spec, rules, neighbours);
+        let mut reasons = self.objections(now, open, spec, rules, neighbours);
         if !reasons.contains(&NoMatch::UnfulfilledConstraint)
             && !round.locations.allow(&self.instances, relations, &open.offer.agent)
         {

@@ -23,7 +23,8 @@ pub(crate) fn runtime_needs(spec: &RunSpec) -> RuntimeNeeds {
             .run_as(spec.user.as_deref())
     };
     let own = of(spec, spec.pod.is_none() && spec.custom_executor().is_none());
-    let own = if spec.gpus > 0 { own.with_gpus() } else { own };
+    let has_gpus = spec.gpus > 0 || spec.containers().iter().any(|it| it.task.gpus > 0);
+    let own = if has_gpus { own.with_gpus() } else { own };
     let all = spec.containers().iter().map(|it| of(&it.task, true)).fold(own, RuntimeNeeds::and);
     let all = spec.used_secrets().iter().fold(all, |all, it| all.with_secret(it.file.is_some()));
     let mounts = spec.containers().iter().flat_map(|it| &it.mounts);

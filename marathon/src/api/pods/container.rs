@@ -78,7 +78,7 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
         ..RunSpec::new(PathId::root(), "*")
     };
     if let Some(given) = fields.required("resources", |at| at.fields()) {
-        refuse(&given, &["gpus"]);
+        task.gpus = given.optional("gpus", number(0.0, 1e6)).map_or(0, |it| it.ceil() as u32);
         task.cpus = given.optional("cpus", number(0.001, f64::MAX)).unwrap_or(task.cpus);
         task.mem = given.optional("mem", number(0.001, f64::MAX)).unwrap_or(task.mem);
         task.disk = given.optional("disk", number(0.0, f64::MAX)).unwrap_or(task.disk);
@@ -122,7 +122,7 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
         "image": image,
         "linuxInfo": task.container.as_ref().and_then(LinuxInfo::of),
         "resourceLimits": at.value().get("resourceLimits"),
-        "resources": resources([task.cpus, task.mem, task.disk]),
+        "resources": resources([task.cpus, task.mem, task.disk], task.gpus),
         "endpoints": Vec::from_iter(endpoints.iter().enumerate().map(endpoint)),
         "environment": shown_variables(&task),
         "user": task.user,
@@ -136,8 +136,8 @@ pub(super) fn container(at: At<'_>, mode: NetworkMode) -> Option<(PodContainer, 
     Some((PodContainer { name: name?, task, mounts }, shown))
 }
 
-pub(super) fn resources([cpus, mem, disk]: [f64; 3]) -> Value {
-    pruned(json!({"cpus": cpus, "mem": mem, "disk": disk, "gpus": 0}))
+pub(super) fn resources([cpus, mem, disk]: [f64; 3], gpus: u32) -> Value {
+    pruned(json!({"cpus": cpus, "mem": mem, "disk": disk, "gpus": gpus}))
 }
 
 /// Refuses those of the fields `names` that ask for something.

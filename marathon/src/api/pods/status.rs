@@ -64,7 +64,7 @@ fn of_instance(instance: &Instance, now: Timestamp) -> Option<Value> {
         "agentId": agent.id.as_str(),
         "agentRegion": agent.region,
         "agentZone": agent.zone,
-        "resources": resources(sums.map(|sum| (sum * 1e3).round() / 1e3)),
+        "resources": resources(sums.map(|sum| (sum * 1e3).round() / 1e3), spec.containers().iter().map(|it| it.task.gpus).sum()),
         "networks": networks,
         "specReference": format!("/v2/pods{}::versions/{}", spec.id, spec.version),
         "role": spec.role,
@@ -99,7 +99,7 @@ fn of_container(
         "name": spec.name,
         "status": task.condition.task_state().as_str_name(),
         "containerId": task.id.as_str(),
-        "resources": resources([spec.task.cpus, spec.task.mem, spec.task.disk]),
+        "resources": resources([spec.task.cpus, spec.task.mem, spec.task.disk], spec.task.gpus),
         "message": Some(&task.message).filter(|text| !text.is_empty()),
         "termination": task.condition.is_terminal().then(|| json!({"message": task.message})),
     }));

@@ -273,15 +273,6 @@ fn a_reference_needs_its_secret() {
 }
 
 #[test]
-fn what_is_not_built_is_refused_with_its_path() {
-    check(
-        &with("gpus", json!(1)),
-        "Object is not valid",
-        &[("/gpus", "is only supported for containers of type DOCKER by this version")],
-    );
-}
-
-#[test]
 fn nulls_and_unknown_fields_are_as_if_they_were_not_there() {
     let plain = created(&json!({"id": "a", "cmd": "sleep 1"})).expect("sound");
     let noisy = created(&json!({

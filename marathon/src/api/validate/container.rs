@@ -12,9 +12,6 @@ pub(super) fn container(app: &RunSpec, faults: &mut Faults) {
     port_mappings(app, faults);
     external_volumes(app, faults);
     persistent_volumes(app, faults);
-    if app.gpus > 0 && app.docker().is_none() {
-        faults.add("/gpus", "is only supported for containers of type DOCKER by this version");
-    }
     if app.docker().is_some() && app.check.is_some() {
         faults.add("/check", "AppDefinition must not use 'checks' if using docker");
     }

@@ -316,6 +316,7 @@ mod tests {
         for (line, path, wanted) in [
             ("--entrypoint 'sh -c' x 'a b'", "/args", json!(["-c", "a b"])),
             ("-dt x", "/tty", json!(true)),
+            ("--gpus 1 x", "/gpus", json!(1)),
             ("--detach=false --generic-resource NVIDIA-GPU=2 x", "/gpus", json!(2)),
             ("--restart-delay 7s x", "/backoffSeconds", json!(7)),
             ("--restart-condition on-failure x", "/labels/MEROS_RESTART", json!("on-failure")),

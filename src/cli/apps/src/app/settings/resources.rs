@@ -30,6 +30,9 @@ pub(super) struct ResourceFlags {
     #[arg(long, help_heading = "Resources", value_name = "SIZE", value_parser = mebibytes)]
     disk: Option<f64>,
     /// GPUs that each instance gets
+    #[arg(long, help_heading = "Resources", value_name = "N", conflicts_with = "generic_resource")]
+    gpus: Option<u32>,
+    /// The same as --gpus, in Swarm's words
     #[arg(long, help_heading = "Resources", visible_alias = "generic-resource-add", value_name = "gpu=N", value_parser = gpus)]
     generic_resource: Option<u32>,
     /// Priority class, as `meros priority list` lists them
@@ -62,8 +65,9 @@ impl ResourceFlags {
         if let Some(disk) = self.disk {
             draft.set("disk", disk, "--disk");
         }
-        if let Some(gpus) = self.generic_resource {
-            draft.set("gpus", gpus, "--generic-resource");
+        for (option, gpus) in [("--gpus", self.gpus), ("--generic-resource", self.generic_resource)]
+        {
+            gpus.into_iter().for_each(|gpus| draft.set("gpus", gpus, option));
         }
         if let Some(class) = &self.priority_class {
             draft.set("priorityClass", class.as_str(), "--priority-class");
