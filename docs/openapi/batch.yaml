@@ -290,7 +290,9 @@ components:
         fetch: {type: array, items: {$ref: '#/components/schemas/Fetch'}}
         constraints: {type: array, items: {type: array, items: {type: string}}}
         docker: {$ref: '#/components/schemas/Docker'}
+        gpus: {type: integer}
         timeLimitSeconds: {type: number}
+        timeLimitGraceSeconds: {type: number}
         killGraceSeconds: {type: number}
         executor: {type: string}
         reportWithinSeconds: {type: number}
@@ -356,6 +358,7 @@ components:
         trigger: {enum: [manual, schedule, catch-up, dependency]}
         round: {type: object, additionalProperties: {type: integer}}
         args: {type: array, items: {type: string}}
+        submitter: {type: string}
         scheduledAt: {type: string}
         createdAt: {type: string}
         startedAt: {type: string}

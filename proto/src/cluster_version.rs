@@ -42,6 +42,8 @@ pub enum Gate {
     Blobs,
     /// Tasks get tokens of identities.
     Identities,
+    /// Jobs have GPUs, and a grace period at their time limit.
+    TrainingJobs,
 }
 
 /// Something was asked for that has to wait until the upgrade is finalized.
@@ -92,6 +94,7 @@ impl Gate {
         Self::Alerts,
         Self::Blobs,
         Self::Identities,
+        Self::TrainingJobs,
     ];
 
     /// The first version that allows it.
@@ -115,6 +118,7 @@ impl Gate {
             Self::Alerts => "alerts",
             Self::Blobs => "registry of its own",
             Self::Identities => "identities for tasks",
+            Self::TrainingJobs => "GPUs for jobs, or grace periods at their time limits",
         }
     }
 }

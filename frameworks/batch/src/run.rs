@@ -55,6 +55,7 @@ impl Framework for BatchFramework {
         preview_path: "/v1/batch/preview",
     };
     const USES_JOURNAL: bool = true;
+    const USES_GPUS: bool = true;
     const OPTIONAL_KINDS: &'static [Kind] = &[Pause::KIND, NetworkPool::KIND];
     type Core = Batch;
     type Input = Input;

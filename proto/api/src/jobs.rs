@@ -53,6 +53,8 @@ pub struct Run {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub round: BTreeMap<String, u64>,
     pub args: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub submitter: Option<String>,
     pub scheduled_at: String,
     pub created_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -45,7 +45,9 @@ impl Batch {
             let namespace = self.objects.table().namespace_of_role(role);
             self.volumes.place_among(&self.agent_feed, namespace, uses).allows(&offer.agent)
         };
-        let mut matching = self.queue.begin(offer, clock.wall, has_pinned, has_volumes);
+        let total = self.agent_feed.get(&offer.agent.id).map(|it| &it.total);
+        let mut matching =
+            self.queue.begin((offer, total), (clock.wall, now), has_pinned, has_volumes);
         while let Some((id, resources)) = self.queue.next_fit(&mut matching, &mut self.rng) {
             if !self.admit_launch(id) {
                 continue;
@@ -72,6 +74,7 @@ impl Batch {
                 (attempt.place, attempt.launched_at) = (Some(place), Some(now));
             });
             let run = &self.runs[&id];
+            self.queue.shares.begin(&run.info, now);
             let task = task_info(&run.info, &run.live[&index], &offer.agent, &resources);
             launches.push(Arc::new(self.with_own_network(&run.info.spec, task)));
             let (spec, task) = (Arc::clone(&run.info.spec), run.info.task_id(&run.live[&index]));
@@ -192,6 +195,11 @@ impl Batch {
         }
         if let Some(failure) = self.as_timeout(id, index, update) {
             return self.task_ended(id, index, &failure);
+        }
+        if update.state == TaskState::TaskKilling
+            && self.runs[&id].live[&index].timed_out_at.is_some()
+        {
+            self.change_attempt(id, index, |attempt| attempt.is_terminated = true);
         }
         let (now, run) = (self.now(), &self.runs[&id]);
         let attempt = &run.live[&index];
@@ -345,6 +353,9 @@ impl Batch {
     pub(crate) fn close_attempt(&mut self, id: RunId, index: u32, state: AttemptState) -> Attempt {
         let (now, (task, _)) = (self.now(), self.task_of(id, index));
         self.forget_task(id, index, &task);
+        if self.runs[&id].live[&index].launched_at.is_some() {
+            self.queue.shares.end(&self.runs[&id].info, now);
+        }
         let (run, kind) = (&self.runs[&id], usize::from(state == AttemptState::Succeeded));
         let (spec, kept) = (Arc::clone(&run.info.spec), run.ended[kind].len());
         // In a full namespace it takes the place of an earlier one.

@@ -5,19 +5,39 @@
 
 use std::time::Duration;
 
+use meros_proto::cluster_version::Gate;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 use meros_service_core::{Call, TaskUpdate};
 
 use crate::machine::{Batch, Timer};
 use crate::run::{AttemptState, RunId};
-use crate::spec::Dialect;
+use crate::spec::{Dialect, JobSpec};
 use crate::{Millis, millis};
 
 /// A task that has not ended so long after the kill is taken to be on a dead agent.
 const KILL_WAIT: Millis = 5_000;
+/// As Slurm's `KillWait`.
+const USUAL_GRACE_SECONDS: f64 = 30.0;
 
 impl Batch {
+    /// Gives a new time limit a grace period. A job that has a limit keeps what it has, also if that is none.
+    pub fn with_grace(&self, mut spec: JobSpec) -> JobSpec {
+        let old = self
+            .jobs
+            .get(&spec.id)
+            .map(|it| &it.spec.task)
+            .filter(|it| it.time_limit_seconds.is_some());
+        let task = &mut spec.task;
+        if task.time_limit_seconds.is_some() && task.time_limit_grace_seconds.is_none() {
+            let usual = task.kill_grace_seconds.unwrap_or(USUAL_GRACE_SECONDS);
+            let is_allowed = self.cluster_version().allows(Gate::TrainingJobs);
+            task.time_limit_grace_seconds =
+                old.map_or(is_allowed.then_some(usual), |it| it.time_limit_grace_seconds);
+        }
+        spec
+    }
+
     pub(crate) fn watch_time_limit(&mut self, id: RunId, index: u32) {
         let run = &self.runs[&id];
         let Some(limit) = run.info.spec.task.time_limit_seconds else { return };
@@ -45,9 +65,17 @@ impl Batch {
             self.change_attempt(id, index, |attempt| attempt.timed_out_at = Some(now));
         }
         let (task, agent) = self.task_of(id, index);
-        let grace = Some(Duration::ZERO);
+        let left = self.grace_left(id, index).unwrap_or(0).max(0);
+        let grace = Some(Duration::from_millis(left.unsigned_abs()));
         self.call(Call::Kill { task: task.clone(), agent: agent.clone(), grace });
         self.call(Call::Reconcile { tasks: vec![(task, agent)] });
+    }
+
+    /// Of an attempt that was killed at its limit. It is negative once the grace period is over.
+    fn grace_left(&self, id: RunId, index: u32) -> Option<Millis> {
+        let run = &self.runs[&id];
+        let waited = (self.now() - run.live[&index].timed_out_at?).abs();
+        Some(run.info.spec.task.time_limit_grace_seconds.map_or(0, millis) - waited)
     }
 
     /// The failure that `update` means, if it ends an attempt that was killed at its limit.
@@ -58,13 +86,16 @@ impl Batch {
         update: &TaskUpdate,
     ) -> Option<TaskUpdate> {
         use TaskState::{
-            TaskKilled, TaskKilling, TaskRunning, TaskStaging, TaskStarting, TaskUnreachable,
+            TaskFinished, TaskKilled, TaskKilling, TaskRunning, TaskStaging, TaskStarting,
+            TaskUnreachable,
         };
-        let waited = self.now() - self.runs[&id].live[&index].timed_out_at?;
+        let overdue = -self.grace_left(id, index)?;
         let is_over = match update.state {
             TaskKilled => update.reason != Some(Reason::AgentDraining),
             TaskUnreachable => true,
-            TaskStaging | TaskStarting | TaskRunning | TaskKilling => waited.abs() >= KILL_WAIT,
+            TaskStaging | TaskStarting | TaskRunning | TaskKilling => overdue >= KILL_WAIT,
+            // A container that saves its state at SIGTERM and exits with 0 hasn't done its work.
+            TaskFinished => self.runs[&id].live[&index].is_terminated,
             _ => false,
         };
         is_over.then(|| TaskUpdate {
@@ -73,6 +104,7 @@ impl Batch {
             // That of a killed task names the signal.
             message: match update.state {
                 TaskKilled => update.message.clone(),
+                TaskFinished => "Ended at its time limit".into(),
                 _ => "Given up at its time limit".into(),
             },
             ..update.clone()

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use meros_proto::cluster_version::{ClusterVersion, Gate};
 use meros_service_core::RememberedVolumes;
 use serde::{Deserialize, Serialize};
 
@@ -77,9 +78,22 @@ impl Batch {
         edges.take_while(|edge| edge.0 == id).map(|edge| edge.1.clone()).collect()
     }
 
+    /// Without the masters' objects there is no upgrade that could be undone.
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        if self.awaits_objects {
+            self.objects.table().cluster_version()
+        } else {
+            ClusterVersion::LATEST
+        }
+    }
+
     /// Whether [`Batch::put_job`] would take `spec`, if its namespace has room for it.
     pub fn check_job(&self, spec: &JobSpec) -> Result<(), Refusal> {
         validate::job(spec, self.jobs.get(&spec.id).map(|old| &*old.spec), self.now())?;
+        if spec.task.needs_format_4() {
+            let allowed = self.cluster_version().require(Gate::TrainingJobs);
+            allowed.map_err(|why| Refusal::invalid("/task", &why.to_string()))?;
+        }
         self.check_secrets(spec)?;
         self.judge_job(spec)?;
         if let Some(old) = self.jobs.get(&spec.id).filter(|old| old.spec.api != spec.api) {

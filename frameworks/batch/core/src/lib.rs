@@ -43,6 +43,7 @@ mod rounds;
 mod runs;
 mod secrets;
 mod served;
+mod shares;
 mod space;
 mod task_info;
 mod timetable;

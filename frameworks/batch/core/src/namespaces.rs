@@ -18,7 +18,7 @@ use meros_proto::v1::container_info::docker_info::Network;
 use crate::Refusal;
 use crate::machine::Batch;
 use crate::run::{Attempt, Parameters, RunInfo, RunState, Trigger};
-use crate::spec::JobSpec;
+use crate::spec::{JobSpec, Template};
 use crate::task_info::task_info;
 
 impl Batch {
@@ -128,6 +128,7 @@ impl Batch {
             trigger: Trigger::Manual,
             round: crate::Round::default(),
             parameters: Parameters::default(),
+            submitter: None,
             state: RunState::Active,
             result: None,
             message: String::new(),
@@ -142,8 +143,8 @@ impl Batch {
         };
         let agent =
             Agent::new(AgentId::parse("agent").expect("a word is an id"), "agent", &[], None);
-        let amounts =
-            format!("cpus:{};mem:{};disk:{}", spec.task.cpus, spec.task.mem, spec.task.disk);
+        let Template { cpus, mem, disk, gpus, .. } = spec.task;
+        let amounts = format!("cpus:{cpus};mem:{mem};disk:{disk};gpus:{gpus}");
         let resources = Resources::parse(&amounts, &Role::star()).unwrap_or_default();
         self.with_own_network(spec, task_info(&run, &Attempt::default(), &agent, &resources))
     }

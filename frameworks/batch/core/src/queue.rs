@@ -1,5 +1,5 @@
-//! The runs that wait for offers: by priority, then the oldest first. A run that doesn't fit an
-//! offer lets later ones pass.
+//! The runs that wait for offers: by priority, then those of the user who has used less, then the oldest first. A run
+//! that doesn't fit an offer lets later ones pass.
 //!
 //! Runs with equal needs form a class, which is compared with an offer once. So the work for an
 //! offer grows with the number of different needs, not with the number of runs.
@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_placement::{
-    Agent, Constraint, Offer, Operator, ResourceNeeds, Rules, RuntimeNeeds, Shortage,
+    Agent, Constraint, Offer, Operator, ResourceNeeds, Rules, RuntimeNeeds, Shortage, ignores_gpus,
+    strands_gpus,
 };
 use meros_proto::extension::Feature;
 use meros_proto::ids::AgentId;
@@ -25,6 +26,7 @@ use rand::rngs::StdRng;
 use crate::Millis;
 use crate::roles::Roles;
 use crate::run::{RunId, RunInfo};
+use crate::shares::{Shares, User};
 use crate::spec::JobSpec;
 use crate::task_info::runtime_needs;
 
@@ -34,6 +36,8 @@ const REVIVE_INTERVAL: Millis = 20;
 const REJECTIONS_MAX: usize = 1_000;
 
 type Rank = (Reverse<i32>, RunId);
+/// A rank with what the run's user has used.
+type Turn = (Reverse<i32>, u64, RunId);
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Needs {
@@ -47,6 +51,8 @@ struct Needs {
     pinned_run: Option<RunId>,
     avoided: BTreeSet<AgentId>,
     priority_class: Option<String>,
+    /// It has no GPUs, and has to leave room for those that are free.
+    yields_to_gpus: bool,
 }
 
 /// Names a class as a demand, after the job that began it.
@@ -74,8 +80,8 @@ impl fmt::Display for ClassKey {
 struct Class {
     key: ClassKey,
     rules: Rules,
-    /// Never empty.
-    runs: BTreeSet<Rank>,
+    /// Neither this nor any of its sets is empty.
+    runs: BTreeMap<User, BTreeSet<Rank>>,
     /// Why the last offer of an agent didn't fit.
     rejections: BTreeMap<AgentId, (String, Rejection)>,
 }
@@ -89,6 +95,7 @@ enum Rejection {
     Region,
     Volume,
     Avoided,
+    KeptForGpus,
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +104,8 @@ pub(crate) struct LaunchQueue {
     /// The master's.
     region: Option<String>,
     classes: BTreeMap<Arc<Needs>, Class>,
-    members: BTreeMap<RunId, (Arc<Needs>, Rank)>,
+    members: BTreeMap<RunId, (Arc<Needs>, User, Rank)>,
+    pub(crate) shares: Shares,
     needs_revive: bool,
     revived_at: Option<Mono>,
     pub(crate) reporter: DemandReporter<ClassKey>,
@@ -108,8 +116,11 @@ pub(crate) struct LaunchQueue {
 pub(crate) struct Matching<'a> {
     offer: &'a Offer,
     free: Resources,
-    /// The classes that may still fit, by the rank of their first run.
-    candidates: BTreeMap<Rank, Arc<Needs>>,
+    /// All that its agent has, if it has free GPUs.
+    total: Option<Resources>,
+    now: Millis,
+    /// The classes that may still fit, by the turn of their first run.
+    candidates: BTreeMap<Turn, Arc<Needs>>,
 }
 
 impl LaunchQueue {
@@ -140,17 +151,22 @@ impl LaunchQueue {
     }
 
     pub(crate) fn add(&mut self, run: &RunInfo, avoided: impl FnOnce() -> BTreeSet<AgentId>) {
-        if let Some((needs, _)) = self.members.get(&run.id) {
+        if let Some((needs, ..)) = self.members.get(&run.id) {
             // It may have more or fewer tasks to launch.
             self.classes.get(needs).inspect(|class| self.reporter.touch(&class.key));
             return;
         }
         let task = &run.spec.task;
-        let scalars = [(Name::Cpus, task.cpus), (Name::Mem, task.mem), (Name::Disk, task.disk)]
-            .into_iter()
-            .map(|(name, amount)| (name, Scalar::from_f64(amount).unwrap_or(Scalar::MAX)))
-            .filter(|(_, amount)| !amount.is_zero())
-            .collect();
+        let scalars = [
+            (Name::Cpus, task.cpus),
+            (Name::Mem, task.mem),
+            (Name::Disk, task.disk),
+            (Name::Gpus, task.gpus.into()),
+        ]
+        .into_iter()
+        .map(|(name, amount)| (name, Scalar::from_f64(amount).unwrap_or(Scalar::MAX)))
+        .filter(|(_, amount)| !amount.is_zero())
+        .collect();
         let (role, runtime) =
             (self.roles.of_job(&run.spec.id).to_owned(), self.runtime_needs(&run.spec));
         let resources =
@@ -164,9 +180,12 @@ impl LaunchQueue {
             pinned_run: run.spec.every_agent.then_some(run.id),
             avoided: avoided(),
             priority_class: run.spec.priority_class().map(str::to_owned),
+            yields_to_gpus: task.gpus == 0
+                && !run.spec.every_agent
+                && !ignores_gpus(&run.spec.labels),
         }));
         let rank = (Reverse(run.spec.priority), run.id);
-        self.members.insert(run.id, (Arc::clone(class.key()), rank));
+        self.members.insert(run.id, (Arc::clone(class.key()), User::of(run), rank));
         let class = class.or_insert_with_key(|needs| {
             self.needs_revive = true;
             self.roles.want(&needs.role);
@@ -175,11 +194,11 @@ impl LaunchQueue {
             Class {
                 key: ClassKey { number: self.last_class, job, needs: Arc::clone(needs) },
                 rules: rules(&task.constraints).needing(needs.runtime.clone()),
-                runs: BTreeSet::new(),
+                runs: BTreeMap::new(),
                 rejections: BTreeMap::new(),
             }
         });
-        class.runs.insert(rank);
+        class.runs.entry(User::of(run)).or_default().insert(rank);
         self.reporter.touch(&class.key);
     }
 
@@ -188,9 +207,11 @@ impl LaunchQueue {
     }
 
     pub(crate) fn remove(&mut self, run: RunId) {
-        let Some((needs, rank)) = self.members.remove(&run) else { return };
+        let Some((needs, user, rank)) = self.members.remove(&run) else { return };
         let Some(class) = self.classes.get_mut(&needs) else { return };
-        class.runs.remove(&rank);
+        if class.runs.get_mut(&user).is_some_and(|own| own.remove(&rank) && own.is_empty()) {
+            class.runs.remove(&user);
+        }
         self.reporter.touch(&class.key);
         if class.runs.is_empty() {
             self.classes.remove(&needs);
@@ -213,13 +234,13 @@ impl LaunchQueue {
     /// agent has a task for this one, and `has_volumes` whether a task in a role can use these volumes there.
     pub(crate) fn begin<'a>(
         &mut self,
-        offer: &'a Offer,
-        now: Timestamp,
+        (offer, total): (&'a Offer, Option<&Resources>),
+        (time, now): (Timestamp, Millis),
         has_pinned: impl Fn(RunId) -> bool,
         has_volumes: impl Fn(&str, &[VolumeUse]) -> bool,
     ) -> Matching<'a> {
         let is_in_maintenance =
-            offer.maintenance.is_some_and(|window| window.is_on(now, Duration::ZERO));
+            offer.maintenance.is_some_and(|window| window.is_on(time, Duration::ZERO));
         let mut candidates = BTreeMap::new();
         let held_for = offer.held_for.as_deref().and_then(|id| self.reporter.held_for(id));
         for (needs, class) in &mut self.classes {
@@ -242,11 +263,15 @@ impl LaunchQueue {
             match rejection {
                 Some(rejection) => class.reject(offer, rejection),
                 None => {
-                    candidates.extend(class.runs.first().map(|rank| (*rank, Arc::clone(needs))));
+                    candidates.extend(
+                        class.first(&self.shares, now).map(|turn| (turn, Arc::clone(needs))),
+                    );
                 }
             }
         }
-        Matching { offer, free: offer.resources.clone(), candidates }
+        let total =
+            (!offer.resources.gpus().is_zero()).then(|| total.unwrap_or(&offer.resources).clone());
+        Matching { offer, free: offer.resources.clone(), total, now, candidates }
     }
 
     /// The first run that fits the rest of the offer, and its resources. The caller launches one
@@ -259,12 +284,17 @@ impl LaunchQueue {
         loop {
             let (rank, needs) = matching.candidates.pop_first()?;
             let Some(class) = self.classes.get_mut(&needs) else { continue };
-            let first = *class.runs.first()?;
+            let first = class.first(&self.shares, matching.now)?;
             if first != rank {
                 matching.candidates.insert(first, needs);
                 continue;
             }
             match needs.resources.take(&matching.free, rng) {
+                Ok(taken)
+                    if needs.yields_to_gpus && matching.would_strand_gpus(&taken.resources) =>
+                {
+                    class.reject(matching.offer, Rejection::KeptForGpus);
+                }
                 Ok(taken) => {
                     matching.free -= &taken.resources;
                     self.reporter.launched(&class.key);
@@ -272,7 +302,7 @@ impl LaunchQueue {
                     if needs.pinned_run.is_none() {
                         matching.candidates.insert(rank, needs);
                     }
-                    return Some((rank.1, taken.resources));
+                    return Some((rank.2, taken.resources));
                 }
                 Err(missing) => {
                     if let Some(Shortage::Resource(name)) =
@@ -290,10 +320,17 @@ impl LaunchQueue {
         self.reporter.subscribed(features, self.classes.values().map(|class| class.key.clone()));
     }
 
-    /// The runs of a class, in their order; none if it has ended.
+    /// The first run of its class, if that is another.
+    pub(crate) fn ahead_of(&self, run: RunId, now: Millis) -> Option<RunId> {
+        let (_, _, first) =
+            self.classes.get(&self.members.get(&run)?.0)?.first(&self.shares, now)?;
+        (first != run).then_some(first)
+    }
+
+    /// The runs of a class; none if it has ended.
     pub(crate) fn runs_of(&self, key: &ClassKey) -> impl Iterator<Item = RunId> + use<'_> {
         let class = self.classes.get(&key.needs).filter(|class| class.key == *key);
-        class.into_iter().flat_map(|class| &class.runs).map(|(_, run)| *run)
+        class.into_iter().flat_map(|class| class.runs.values().flatten()).map(|(_, run)| *run)
     }
 
     /// A class as a demand for `count` tasks.
@@ -306,7 +343,10 @@ impl LaunchQueue {
     ) -> Option<Waiting> {
         let (needs, class, region) =
             (&key.needs, self.classes.get(&key.needs)?, self.region.as_deref());
+        // A hold would take what the GPUs keep.
+        let kept = needs.yields_to_gpus.then(|| feed.with_gpus()).filter(|it| !it.is_empty());
         let agents = match needs.constraints.is_empty()
+            && kept.is_none()
             && needs.avoided.is_empty()
             && *place == VolumePlace::Anywhere
             && region.is_none()
@@ -319,6 +359,7 @@ impl LaunchQueue {
                     && exclusion(&class.rules, agent, region).is_none()
                     && class.rules.outage(agent).is_none()
                     && !needs.avoided.contains(&agent.id)
+                    && kept.is_none_or(|it| !it.contains(&agent.id))
             }),
         };
         Some(Waiting {
@@ -351,7 +392,8 @@ impl LaunchQueue {
 
     /// Why a queued run has no offer.
     pub(crate) fn explain(&self, run: RunId) -> String {
-        let class = self.members.get(&run).and_then(|(needs, _)| self.classes.get_key_value(needs));
+        let class =
+            self.members.get(&run).and_then(|(needs, ..)| self.classes.get_key_value(needs));
         let Some((needs, class)) = class.filter(|(_, class)| !class.rejections.is_empty()) else {
             let role = class.map_or(self.roles.own(), |(needs, _)| &needs.role);
             return format!("no offers for the role '{role}'");
@@ -365,7 +407,7 @@ impl LaunchQueue {
 
     /// The same for each agent.
     pub(crate) fn rejections(&self, run: RunId) -> Vec<RejectedAgent> {
-        let Some((needs, _)) = self.members.get(&run) else { return Vec::new() };
+        let Some((needs, ..)) = self.members.get(&run) else { return Vec::new() };
         let all = self.classes.get(needs).into_iter().flat_map(|class| &class.rejections);
         all.map(|(id, (host, why))| RejectedAgent {
             id: id.clone(),
@@ -391,13 +433,26 @@ impl Rejection {
             Self::Unsupported(why) => format!("unable to run it ({why})"),
             Self::Maintenance => "in maintenance".into(),
             Self::Avoided => "passed over for a moment, because the job failed there".into(),
+            Self::KeptForGpus => "with the rest kept for its free GPUs".into(),
             Self::Volume => "without its volumes".into(),
             Self::Region => "in another region".into(),
         }
     }
 }
 
+impl Matching<'_> {
+    fn would_strand_gpus(&self, taken: &Resources) -> bool {
+        let (cpus, mem) = (taken.cpus().as_f64(), taken.mem().as_f64());
+        self.total.as_ref().is_some_and(|total| strands_gpus(total, &self.free, cpus, mem))
+    }
+}
+
 impl Class {
+    fn first(&self, shares: &Shares, now: Millis) -> Option<Turn> {
+        let firsts = self.runs.iter().filter_map(|(user, own)| Some((user, own.first()?)));
+        firsts.map(|(user, (priority, run))| (*priority, shares.used_by(user, now), *run)).min()
+    }
+
     fn reject(&mut self, offer: &Offer, why: Rejection) {
         self.rejections.insert(offer.agent.id.clone(), (offer.agent.hostname.to_string(), why));
         if self.rejections.len() > REJECTIONS_MAX {

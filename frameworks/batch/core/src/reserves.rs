@@ -29,13 +29,15 @@ pub(crate) fn of_state(spec: &JobSpec, arrivals: &Arrivals) -> u64 {
 }
 
 /// A run that can go on to its end: with one unfinished attempt, its last successful one, and its last other one.
-pub(crate) fn of_new_run(round: &Round, parameters: &Parameters) -> u64 {
-    RUN_BYTES + round.bytes_max() + size_in_row(parameters) + 3 * ATTEMPT_BYTES
+pub(crate) fn of_new_run(round: &Round, parameters: &Parameters, submitter: Option<&str>) -> u64 {
+    let submitter = submitter.map_or(0, |it| size_in_row(&("submitter", it)));
+    RUN_BYTES + round.bytes_max() + size_in_row(parameters) + submitter + 3 * ATTEMPT_BYTES
 }
 
 /// An unfinished run.
 pub(crate) fn of_run(run: &Run) -> u64 {
     let attempts = [run.live.len(), run.ended[0].len(), run.ended[1].len()];
     let further = attempts.iter().map(|it| it.saturating_sub(1) as u64).sum::<u64>();
-    of_new_run(&run.info.round, &run.info.parameters) + further * ATTEMPT_BYTES
+    of_new_run(&run.info.round, &run.info.parameters, run.info.submitter.as_deref())
+        + further * ATTEMPT_BYTES
 }

@@ -33,6 +33,8 @@ use crate::spec::JobSpec;
 
 /// In format 1 each run's row contained its definition. Format 3 adds rounds and served times.
 const FORMAT: u32 = 3;
+/// Only of definitions with GPUs, or with a grace period at their time limit.
+const FORMAT_MAX: u32 = 4;
 pub const FRAMEWORK_ROW: &str = "framework";
 
 /// A key, and its value or none to remove it.
@@ -85,8 +87,16 @@ impl Changes {
 }
 
 fn row(key: impl Into<String>, body: Option<impl Serialize>) -> Row {
-    let encode = |body| serde_json::to_vec(&(FORMAT, body)).expect("all keys of maps are strings");
+    row_of_format(FORMAT, key, body)
+}
+
+fn row_of_format(format: u32, key: impl Into<String>, body: Option<impl Serialize>) -> Row {
+    let encode = |body| serde_json::to_vec(&(format, body)).expect("all keys of maps are strings");
     (key.into(), body.map(encode))
+}
+
+fn format_for(spec: Option<&JobSpec>) -> u32 {
+    if spec.is_some_and(|it| it.task.needs_format_4()) { FORMAT_MAX } else { FORMAT }
 }
 
 fn attempt_row((run, index, number): (RunId, u32, u32), attempt: Option<&Attempt>) -> Row {
@@ -94,7 +104,7 @@ fn attempt_row((run, index, number): (RunId, u32, u32), attempt: Option<&Attempt
 }
 
 fn job_row(id: &str, body: Option<(&JobSpec, &str)>) -> Row {
-    row(format!("job:{id}"), body)
+    row_of_format(format_for(body.map(|it| it.0)), format!("job:{id}"), body)
 }
 
 fn notice_row(id: NoticeId, notice: Option<&Notice>) -> Row {
@@ -201,7 +211,10 @@ impl Batch {
         match key {
             Key::Framework => row(FRAMEWORK_ROW, self.framework.as_ref().map(|id| id.as_str())),
             Key::Job(id) => job_row(id, self.jobs.get(id).map(|job| (&*job.spec, &*job.document))),
-            Key::Definition(id) => row(format!("definition:{id}"), self.definitions.get(*id)),
+            Key::Definition(id) => {
+                let spec = self.definitions.get(*id).map(|it| &**it);
+                row_of_format(format_for(spec), format!("definition:{id}"), spec)
+            }
             Key::Notice(id) => notice_row(*id, self.outbox.get(*id)),
             Key::LastRun => row("last-run", Some(self.last_run)),
             Key::Run(id) => row(format!("run:{id}"), self.runs.get(id).map(|run| &run.info)),
@@ -230,8 +243,10 @@ impl Batch {
 
     fn read_row(&mut self, key: &str, value: &[u8]) -> Result<(), Box<dyn Error>> {
         let (format, body): (u32, &RawValue) = serde_json::from_slice(value)?;
-        if !(1..=FORMAT).contains(&format) {
-            return Err(format!("its format is {format}, and this release knows {FORMAT}").into());
+        if !(1..=FORMAT_MAX).contains(&format) {
+            return Err(
+                format!("its format is {format}, and this release knows {FORMAT_MAX}").into()
+            );
         }
         let body = body.get();
         match key.split(':').collect::<Vec<_>>()[..] {
@@ -308,8 +323,9 @@ impl Batch {
     /// Restores what isn't stored: orders, timers and the queue.
     fn resume(&mut self) {
         self.correct_future_times();
-        let mut live = Vec::new();
+        let (mut live, now) = (Vec::new(), self.now());
         for (id, run) in &mut self.runs {
+            self.queue.shares.restore(run, now);
             for ended in &mut run.ended {
                 ended.make_contiguous().sort_unstable_by_key(|attempt| attempt.ended_at);
             }

@@ -29,6 +29,9 @@ pub struct RunInfo {
     #[serde(default, skip_serializing_if = "Round::is_empty")]
     pub round: Round,
     pub parameters: Parameters,
+    /// The principal that has asked for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submitter: Option<Arc<str>>,
     pub state: RunState,
     /// Set as soon as it is decided, which may be before the last task has ended.
     pub result: Option<RunResult>,
@@ -123,6 +126,9 @@ pub struct Attempt {
     /// When it was killed for its time limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timed_out_at: Option<Millis>,
+    /// Its task was still running then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_terminated: bool,
     /// It was stopped for a task with a higher priority.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub preempted: bool,

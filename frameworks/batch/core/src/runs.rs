@@ -71,7 +71,21 @@ impl Batch {
             });
         let place = run.wants_offer().then(|| self.volume_place(&run.info.spec));
         let volume = place.and_then(|it| it.explain(&self.agent_feed));
-        whole.into_iter().chain(secret).chain(volume).chain(delayed.take(EXPLAINED_MAX)).collect()
+        let ahead = self.queue.ahead_of(run.info.id, self.now()).and_then(|id| self.runs.get(&id));
+        let ahead = ahead.map(|it| {
+            let RunInfo { id, spec, .. } = &it.info;
+            match self.queue.roles.of_job(&spec.id) == self.queue.roles.of_job(&run.info.spec.id) {
+                true => format!("run {id} of {} needs the same, and is ahead of it", spec.id),
+                false => format!("run {id} needs the same, and is ahead of it"),
+            }
+        });
+        whole
+            .into_iter()
+            .chain(ahead)
+            .chain(secret)
+            .chain(volume)
+            .chain(delayed.take(EXPLAINED_MAX))
+            .collect()
     }
 
     pub(crate) fn add_run(&mut self, info: RunInfo) {
@@ -205,6 +219,9 @@ impl Batch {
         }
         for attempt in run.live.values() {
             self.forget_task(id, attempt.index, &run.info.task_id(attempt));
+            if attempt.launched_at.is_some() {
+                self.queue.shares.end(&run.info, self.now());
+            }
         }
         self.space.forget_run(&run.info);
         if self.definitions.release(&run.info) {

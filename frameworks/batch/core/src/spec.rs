@@ -109,6 +109,8 @@ pub struct Template {
     pub cpus: f64,
     pub mem: f64,
     pub disk: f64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub gpus: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resource_limits: Option<LimitsJson>,
     pub user: Option<String>,
@@ -120,6 +122,9 @@ pub struct Template {
     pub constraints: Vec<[String; 3]>,
     pub docker: Option<Docker>,
     pub time_limit_seconds: Option<f64>,
+    /// From SIGTERM at the time limit to SIGKILL. `None`: there is only SIGKILL, as for jobs of release 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_limit_grace_seconds: Option<f64>,
     pub kill_grace_seconds: Option<f64>,
     /// Gets the task, and `cmd` as its data.
     pub executor: Option<String>,
@@ -136,6 +141,7 @@ impl Default for Template {
             cpus: 0.1,
             mem: 128.0,
             disk: 0.0,
+            gpus: 0,
             resource_limits: None,
             user: None,
             env: BTreeMap::new(),
@@ -144,6 +150,7 @@ impl Default for Template {
             constraints: Vec::new(),
             docker: None,
             time_limit_seconds: None,
+            time_limit_grace_seconds: None,
             kill_grace_seconds: None,
             executor: None,
             report_within_seconds: None,
@@ -186,7 +193,17 @@ pub struct Docker {
     pub volumes: Vec<Volume>,
 }
 
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
 impl Template {
+    /// Whether it has a field that release 0.3.0 can't read.
+    pub(crate) fn needs_format_4(&self) -> bool {
+        self.gpus > 0 || self.time_limit_grace_seconds.is_some()
+    }
+
     /// The volumes of the cluster that it uses.
     pub fn named_volumes(&self) -> impl Iterator<Item = &ExternalVolume> {
         let all = self.docker.iter().flat_map(|it| &it.volumes).flat_map(|it| &it.external);

@@ -43,7 +43,10 @@ pub(crate) fn task_info(
         priority_class: spec.priority_class(),
         limits: task.resource_limits.unwrap_or_default().limits(),
         kill_grace: task.kill_grace_seconds.map(duration),
-        time_limit: task.time_limit_seconds.map(duration),
+        // The agent gives no grace, so its limit is the end of ours.
+        time_limit: task
+            .time_limit_seconds
+            .map(|it| duration(it + task.time_limit_grace_seconds.unwrap_or(0.0))),
     };
     let mut info = template.into_task_info(&id, &agent.id, resources);
     if let Some(executor) = &task.executor {
@@ -62,6 +65,7 @@ pub(crate) fn runtime_needs(spec: &JobSpec) -> RuntimeNeeds {
         spec.labels.iter().filter(|_| spec.task.executor.is_none()),
     )
     .run_as(spec.task.user.as_deref());
+    let needs = if spec.task.gpus > 0 { needs.with_gpus() } else { needs };
     spec.task.secrets.iter().fold(needs, |needs, it| needs.with_secret(it.file.is_some()))
 }
 
@@ -125,6 +129,8 @@ fn environment(
         ("JOB_COMPLETION_INDEX", attempt.index.to_string()),
         ("JOB_COMPLETIONS", run.completions().to_string()),
         ("JOB_ATTEMPT", attempt.number.to_string()),
+        ("JOB_CPUS", spec.task.cpus.to_string()),
+        ("JOB_MEM", spec.task.mem.to_string()),
     ];
     // Existing jobs may use these names for something else.
     own.retain(|(name, _)| !(name.starts_with("JOB_") && spec.task.env.contains_key(*name)));

@@ -16,10 +16,17 @@ use crate::{Millis, Refusal, validate};
 /// The unfinished runs of one job: one that fits nowhere must not fill the store.
 const ACTIVE_MAX: usize = 10_000;
 
+/// Longer principals are cut.
+const SUBMITTER_BYTES_MAX: usize = 200;
+
 /// Why a job is to run.
 pub(crate) enum Cause {
-    Request,
-    Schedule { time: Millis, start_by: Option<Millis> },
+    /// With the caller's principal.
+    Request(Option<Arc<str>>),
+    Schedule {
+        time: Millis,
+        start_by: Option<Millis>,
+    },
     Parents(Round),
 }
 
@@ -27,6 +34,16 @@ impl Batch {
     /// Starts a run on request. Also says whether it is new, and not one with the same token.
     pub fn start_run(
         &mut self,
+        id: &str,
+        parameters: Parameters,
+    ) -> Result<(RunId, bool), Refusal> {
+        self.start_run_for(None, id, parameters)
+    }
+
+    /// The same for a principal, whose share of its namespace the run uses.
+    pub fn start_run_for(
+        &mut self,
+        submitter: Option<&str>,
         id: &str,
         parameters: Parameters,
     ) -> Result<(RunId, bool), Refusal> {
@@ -41,7 +58,8 @@ impl Batch {
         {
             return Ok((*run, false));
         }
-        Ok((self.trigger(id, Cause::Request, parameters)?, true))
+        let cause = Cause::Request(submitter.map(|it| clip(it, SUBMITTER_BYTES_MAX).into()));
+        Ok((self.trigger(id, cause, parameters)?, true))
     }
 
     pub(crate) fn fire_schedules(&mut self, id: &str) {
@@ -98,7 +116,7 @@ impl Batch {
     ) -> Result<RunId, Refusal> {
         let now = self.now();
         let (trigger, scheduled_at, start_by) = match cause {
-            Cause::Request => (Trigger::Manual, now, None),
+            Cause::Request(_) => (Trigger::Manual, now, None),
             Cause::Schedule { time, start_by } if now - time > LATE => {
                 (Trigger::CatchUp, time, start_by)
             }
@@ -122,14 +140,18 @@ impl Batch {
             }
             _ => {}
         }
-        let round = match cause {
-            Cause::Parents(round) => round,
-            _ => self.latest_round(id),
+        let (round, submitter) = match cause {
+            Cause::Parents(round) => (round, None),
+            Cause::Request(submitter) => (self.latest_round(id), submitter),
+            Cause::Schedule { .. } => (self.latest_round(id), None),
         };
         if self.space.counts(id) {
             let definition =
                 self.shared_definition(&spec).map_or_else(|| definition_size(&spec), |_| 0);
-            self.admit(id, reserves::of_new_run(&round, &parameters) + definition)?;
+            self.admit(
+                id,
+                reserves::of_new_run(&round, &parameters, submitter.as_deref()) + definition,
+            )?;
         }
         if overlap == Overlap::Replace {
             for run in self.jobs[id].active.clone().into_iter().rev() {
@@ -146,6 +168,7 @@ impl Batch {
             trigger,
             round,
             parameters,
+            submitter,
             state: if may_start { RunState::Active } else { RunState::Queued },
             result: None,
             message: String::new(),

@@ -35,6 +35,8 @@ pub(crate) fn job(spec: &JobSpec, old: Option<&JobSpec>, now: Millis) -> Result<
         ("/task/mem", Some(task.mem), 1.0..=1e9),
         ("/task/disk", Some(task.disk), 0.0..=1e10),
         ("/task/timeLimitSeconds", task.time_limit_seconds, 0.001..=*SECONDS.end()),
+        ("/task/gpus", Some(task.gpus.into()), 0.0..=1e4),
+        ("/task/timeLimitGraceSeconds", task.time_limit_grace_seconds, SECONDS),
         ("/task/killGraceSeconds", task.kill_grace_seconds, SECONDS),
         ("/completions", Some(spec.completions.into()), 1.0..=1e9),
         ("/parallelism", spec.parallelism.map(f64::from), 1.0..=1e9),
@@ -97,6 +99,11 @@ fn template(task: &Template) -> Result<(), Refusal> {
             within(&format!("/task/resourceLimits/{name}"), Some(amount), 0.0..=1e9)?;
         }
     }
+    Refusal::unless(
+        task.gpus == 0 || task.executor.is_none(),
+        "/task/gpus",
+        "can't be combined with executor",
+    )?;
     let has_cmd = task.cmd.as_ref().is_some_and(|cmd| !cmd.trim().is_empty());
     Refusal::unless(has_cmd || task.cmd.is_none(), "/task/cmd", "must not be empty")?;
     let has_work =

@@ -254,6 +254,8 @@ impl ChronosJob {
             }
         };
         Ok(Template {
+            gpus: 0,
+            time_limit_grace_seconds: None,
             secrets: Vec::new(),
             cmd,
             shell: self.shell != Some(false) && self.executor.is_empty(),

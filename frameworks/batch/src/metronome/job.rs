@@ -199,7 +199,6 @@ impl RunSpec {
         Refusal::unless(self.cpus >= 0.01, "/run/cpus", "must be at least 0.01")?;
         Refusal::unless(self.mem >= 32.0, "/run/mem", "must be at least 32")?;
         refuse_unsupported(&[
-            ("/run/gpus", self.gpus > 0),
             (
                 "/run/ucr/image/kind",
                 self.ucr.iter().any(|it| !it.image.kind.eq_ignore_ascii_case("docker")),
@@ -255,6 +254,7 @@ impl RunSpec {
             cpus: self.cpus,
             mem: self.mem,
             disk: self.disk,
+            gpus: self.gpus,
             user: self.user,
             env: self.env.into_iter().map(variable).collect::<Result<_, _>>()?,
             secrets,

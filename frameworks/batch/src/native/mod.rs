@@ -178,7 +178,7 @@ async fn preview(cx: Context<'_>) -> Outcome {
     let (spec, sets_suspended) = definition(cx, id.as_deref().unwrap_or_default())?;
     cx.authorize_put(&spec.id).and(cx.authorize(ViewRunSpec, &spec.id))?;
     let network = NetworkChoice::for_job(cx, &spec.id);
-    let mut spec = cx.ask(move |batch| Ok(network.apply(batch, spec))).await?;
+    let mut spec = cx.ask(move |batch| Ok(batch.with_grace(network.apply(batch, spec)))).await?;
     let (id, old) = (spec.id.clone(), check_planned(cx, spec.clone()).await?);
     spec.suspended |= !sets_suspended && old.as_ref().is_some_and(|old| old.suspended);
     let new = cx.admit(spec.clone(), old.as_deref(), true).await?;
@@ -211,7 +211,7 @@ async fn put(cx: Context<'_>, id: &str) -> Outcome {
     spec.id = id.to_owned();
     let network = NetworkChoice::for_job(cx, id);
     let plan = move |batch: &Batch| {
-        let spec = network.apply(batch, spec);
+        let spec = batch.with_grace(network.apply(batch, spec));
         let is_kept = !sets_suspended && batch.job(&spec.id).is_ok_and(|old| old.spec.suspended);
         Ok(JobSpec { suspended: spec.suspended || is_kept, ..spec })
     };
@@ -226,9 +226,10 @@ async fn put(cx: Context<'_>, id: &str) -> Outcome {
 }
 
 async fn start(cx: Context<'_>, id: &str, parameters: Parameters) -> Outcome {
+    let submitter = cx.request.caller.principal.clone();
     let (is_new, run) = cx
-        .with_job(Native, UpdateRunSpec, id, |batch, id| {
-            let (run, is_new) = batch.start_run(id, parameters)?;
+        .with_job(Native, UpdateRunSpec, id, move |batch, id| {
+            let (run, is_new) = batch.start_run_for(submitter.as_deref(), id, parameters)?;
             Ok((is_new, batch.run(run)?.info.clone()))
         })
         .await?;

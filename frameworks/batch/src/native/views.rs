@@ -89,6 +89,7 @@ pub(crate) fn run(run: &RunInfo) -> jobs::Run {
         trigger: name_of(run.trigger),
         round: run.round.origins().clone(),
         args: run.parameters.args.clone(),
+        submitter: run.submitter.as_deref().map(str::to_owned),
         scheduled_at: iso_text(run.scheduled_at),
         created_at: iso_text(run.created_at),
         started_at: run.started_at.map(iso_text),

@@ -3,6 +3,7 @@
 mod calendars;
 mod crashes;
 mod formats;
+mod grace;
 mod networks;
 mod notices;
 mod pause;
@@ -10,6 +11,7 @@ mod rounds;
 mod runs;
 mod schedules;
 mod secrets;
+mod shares;
 mod space;
 mod space_histories;
 mod triggers;

@@ -49,6 +49,8 @@ pub(crate) struct World {
     wants_list: bool,
     /// They share the 4 CPUs, and one of them is offered in each round.
     pub(crate) offered: VecDeque<&'static str>,
+    /// Each offer has so many.
+    pub(crate) gpus: u32,
     /// Of the offers.
     pub(crate) role: &'static str,
     /// The agents that the master lists.
@@ -88,6 +90,7 @@ impl World {
             is_suppressed: false,
             wants_list: false,
             offered: ["agent"].into(),
+            gpus: 0,
             role: "*",
             listed: vec!["agent"],
             notices: Vec::new(),
@@ -221,7 +224,8 @@ impl World {
         };
         let used = self.launched.iter().filter(is_running).flat_map(|task| &task.resources);
         let cpus = used.filter(|it| it.name() == "cpus").map(|it| it.scalar.unwrap().value());
-        let free = format!("cpus:{:.1};mem:9999", (4.0 - cpus.sum::<f64>()).max(0.0));
+        let free =
+            format!("cpus:{:.1};mem:9999;gpus:{}", (4.0 - cpus.sum::<f64>()).max(0.0), self.gpus);
         Offer {
             id: "offer".parse().unwrap(),
             agent: agent(self.offered[0]),
