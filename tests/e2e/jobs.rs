@@ -1,7 +1,7 @@
 //! The batch framework with real tasks, through `meros job` and the native API.
 
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::{Dev, Role, Roles};
 use crate::home::Home;
@@ -51,9 +51,45 @@ async fn a_command_runs_with_its_output_and_its_exit_code() {
     );
     let slow = job(&dev, &batch, &["run", "--time-limit", "1s", "--", "sleep", "99"]).await;
     assert!(
-        slow.code == Some(137) && slow.stderr.contains("it reached its time limit"),
+        slow.code == Some(143) && slow.stderr.contains("it reached its time limit"),
         "{slow:?}"
     );
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_task_can_save_its_work_at_its_time_limit_and_is_killed_after_the_grace_period() {
+    let (dev, batch) = start().await;
+    let limited = ["run", "--time-limit", "3s", "--time-limit-grace"];
+    let saves = "trap 'sleep 1; echo saved; exit 0' TERM; sleep 99 & wait";
+    let ended =
+        job(&dev, &batch, &[&limited[..], &["60s", "--", "sh", "-c", saves]].concat()).await;
+    assert!(
+        ended.code != Some(0)
+            && ended.stdout.contains("saved")
+            && ended.stderr.contains("time limit"),
+        "{ended:?}"
+    );
+    let deaf = "trap '' TERM; sleep 99";
+    let ended = job(&dev, &batch, &[&limited[..], &["1s", "--", "sh", "-c", deaf]].concat()).await;
+    assert_eq!(ended.code, Some(137), "{ended:?}");
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_script_starts_a_run_and_waits_for_it_later() {
+    let (dev, batch) = start().await;
+    let directory = dev.home.join("");
+    let waits = "until [ -e go ]; do sleep 0.1; done; exit 7";
+    let line = ["run", "--json", "--no-wait", "--workdir", &directory, "--", "sh", "-c", waits];
+    let started: Value = serde_json::from_str(&job(&dev, &batch, &line).await.stdout).unwrap();
+    let (name, id) = (started["job"].as_str().unwrap(), started["id"].to_string());
+    let early = job(&dev, &batch, &["wait", name, &id, "--timeout", "1s"]).await;
+    assert!(early.code != Some(0) && early.stderr.contains("hasn't ended yet"), "{early:?}");
+    dev.home.write("go", "");
+    let ended = job(&dev, &batch, &["wait", name, &id, "--json"]).await;
+    let run: Value = serde_json::from_str(&ended.stdout).unwrap();
+    assert_eq!((ended.code, &run["attempts"][0]["exitCode"]), (Some(7), &json!(7)), "{ended:?}");
     dev.stop().await;
 }
 

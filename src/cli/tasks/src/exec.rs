@@ -105,7 +105,7 @@ const PASSED_SIGNALS: [SignalKind; 4] =
 const EXIT_NOT_STARTED: u8 = 126;
 
 /// Runs a command in the directory `$1`. The agent's API has no field for that.
-const ENTER: &str = r#"CDPATH= cd -- "$1" || exit 126; shift; exec "$@""#;
+pub(crate) const ENTER: &str = r#"CDPATH= cd -- "$1" || exit 126; shift; exec "$@""#;
 
 pub async fn attach(flags: AttachFlags) -> Result<(), Failure> {
     let Container { agent, id, .. } =
@@ -177,6 +177,12 @@ pub async fn run_as(
             false => failure,
         }
     })
+}
+
+impl Options {
+    pub(crate) fn in_directory(workdir: Option<String>) -> Self {
+        Self { user: None, env: Vec::new(), workdir, confirmation: Confirmation::default() }
+    }
 }
 
 impl Remote {

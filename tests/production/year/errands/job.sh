@@ -10,6 +10,7 @@ meros job submit job.json
 shows "$job" meros job list
 meros job run "$job" >printed
 shows "ran-$N" cat printed
+shows succeeded meros job wait "$job"
 shows "ran-$N" meros job logs "$job"
 meros job retry "$job"
 meros job run "$job" --no-wait

@@ -56,11 +56,42 @@ pub(super) async fn wait(batch: &Api, master: &Api, run: &Run) -> Result<(), Fai
         errln!("{}", report::progress(&run));
         errln!("`meros job logs {} {} --index N` prints a task's output", escape(&run.job), run.id);
     }
+    result_of(&run)
+}
+
+/// Prints nothing. The result has the attempts.
+pub(super) async fn until_ended(batch: &Api, id: u64) -> Result<Run, Failure> {
+    let mut versions = RunVersions { batch, path: run_path(id) + "?attempts=false", changes: None };
+    while versions.next(None).await?.ended_at.is_none() {}
+    outlast(async || batch.get(&run_path(id)).await).await
+}
+
+/// Waits until its only task runs, and says why it doesn't.
+pub(super) async fn until_running(batch: &Api, run: &Run) -> Result<(), Failure> {
+    let mut versions = RunVersions { batch, path: run_path(run.id), changes: None };
+    let (began, mut reported) = (Instant::now(), Vec::new());
+    loop {
+        let run = versions.next(Some(REPORT_INTERVAL)).await?;
+        if run.ended_at.is_some() {
+            return result_of(&run);
+        }
+        if run.attempts().any(|it| it.state == "running") {
+            return Ok(());
+        }
+        if began.elapsed() >= REPORT_INTERVAL && run.obstacles() != reported {
+            reported = run.obstacles().to_vec();
+            reported.iter().for_each(|why| errln!("waiting: {}", escape(why)));
+        }
+    }
+}
+
+/// Fails as a run has that has ended.
+pub(super) fn result_of(run: &Run) -> Result<(), Failure> {
     if run.state == "succeeded" {
         return Ok(());
     }
-    let code = run.attempts().next_back().and_then(exit_code);
-    let failure = Failure::new(format!("{} {}: {}", title(&run), run.state, escape(&run.message)));
+    let code = run.attempts().next_back().filter(|_| run.completions == 1).and_then(exit_code);
+    let failure = Failure::new(format!("{} {}: {}", title(run), run.state, escape(&run.message)));
     Err(failure.exit_code(code.filter(|code| *code != 0).unwrap_or(EXIT_FAILED)))
 }
 
@@ -120,7 +151,11 @@ pub(super) async fn logs(
         return Err(Failure::new(format!("{} has no task with index {index}", title(&run)))
             .hint("it hasn't started yet, or is no longer among the last 1,000"));
     }
-    attempts.followers.finish().await
+    attempts.followers.finish().await?;
+    if follows && run.state == "failed" {
+        errln!("warning: {} has failed; `meros job wait` exits with its code", title(&run));
+    }
+    Ok(())
 }
 
 /// Reads a run whenever the framework reports a change. Outlasts a failover.

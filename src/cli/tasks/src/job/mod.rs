@@ -3,9 +3,11 @@
 mod follow;
 pub mod report;
 pub mod run;
+mod session;
 mod submit;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Subcommand;
 use meros_api::jobs::{JobStatus, Run};
@@ -75,6 +77,17 @@ enum Order {
     },
     /// Explain why a run waits, or how it ended
     Why(RunName),
+    /// Wait until a run has ended, and exit with its exit code
+    Wait {
+        #[command(flatten)]
+        name: RunName,
+        /// Give up after this time, such as 1h. The run goes on
+        #[arg(long, value_name = "TIME", value_parser = meros_proto::spans::parse_typed)]
+        timeout: Option<Duration>,
+        /// Print the run as JSON, instead of its state
+        #[arg(long)]
+        json: bool,
+    },
     /// List a job's runs
     #[command(aliases = ["runs", "ps"])]
     History {
@@ -172,6 +185,7 @@ pub async fn run(mut flags: Flags) -> Result<(), Failure> {
             batch.get(&job_path(&name.job)).await.map(|job| format.print(&job))
         }
         Order::Why(name) => report::why(batch, master, &name.job, name.run).await,
+        Order::Wait { name, timeout, json } => wait(batch, &name, timeout, json).await,
         Order::History { name, format, .. } => report::history(batch, &name.job, format).await,
         Order::Logs { name, index, lines } => {
             let run = name.get(batch).await?;
@@ -226,6 +240,7 @@ impl Order {
             | Self::List { .. }
             | Self::Show { .. }
             | Self::Why(_)
+            | Self::Wait { .. }
             | Self::History { .. }
             | Self::Logs { .. } => {
                 errln!("{typed} means {whole}");
@@ -238,9 +253,10 @@ impl Order {
         match self {
             Self::Init(_) | Self::Submit { .. } | Self::List { .. } => None,
             Self::Run(flags) => flags.job.as_mut(),
-            Self::Why(name) | Self::Logs { name, .. } | Self::Retry(Confirmed { name, .. }) => {
-                Some(&mut name.job)
-            }
+            Self::Why(name)
+            | Self::Wait { name, .. }
+            | Self::Logs { name, .. }
+            | Self::Retry(Confirmed { name, .. }) => Some(&mut name.job),
             Self::Show { name, .. }
             | Self::History { name, .. }
             | Self::Stop { name, .. }
@@ -298,6 +314,25 @@ async fn only_waits(batch: &Api, job: &str) -> Result<bool, Failure> {
         }
     }
     Ok(has_runs)
+}
+
+async fn wait(
+    batch: &Api,
+    name: &RunName,
+    timeout: Option<Duration>,
+    is_json: bool,
+) -> Result<(), Failure> {
+    let run = name.get(batch).await?;
+    let ended =
+        tokio::time::timeout(timeout.unwrap_or(Duration::MAX), follow::until_ended(batch, run.id));
+    let run = ended
+        .await
+        .map_err(|_| Failure::new(format!("{} hasn't ended yet", title(&run))).timed_out())??;
+    match is_json {
+        true => outln!("{:#}", serde_json::json!(run)),
+        false => outln!("{}", escape(&run.state)),
+    }
+    follow::result_of(&run)
 }
 
 async fn stop(batch: &Api, job: &str, only: Option<u64>) -> Result<(), Failure> {

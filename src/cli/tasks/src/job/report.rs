@@ -72,7 +72,7 @@ pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<()
         return Ok(());
     }
     let mut table = Table::new(&["RUN", "STATE", "TRIGGER", "STARTED", "ENDED", "MESSAGE"])
-        .wide(format, &["SUCCEEDED", "FAILED"]);
+        .wide(format, &["SUCCEEDED", "FAILED", "SUBMITTER"]);
     for run in runs {
         let [started, ended] = [run.started_at, run.ended_at].map(|at| time(at.as_deref(), format));
         let [succeeded, failed] = [run.succeeded, run.failed].map(|count| count.to_string());
@@ -85,6 +85,7 @@ pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<()
             run.message,
             succeeded,
             failed,
+            run.submitter.unwrap_or_else(|| "-".to_owned()),
         ]);
     }
     table.print("no runs");

@@ -10,12 +10,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meros_api::jobs::Run;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::outage::{is_outage, outlast};
 use meros_cli_shared::cluster::joining;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::registry_auth::Login;
 use meros_draft::constraints::{Constraint, constraint};
+use meros_draft::json::items;
 use meros_draft::mounts::{self, Mount};
 use meros_draft::secrets::{self, Attachment};
 use meros_draft::{Draft, named_volumes, units};
@@ -23,7 +25,9 @@ use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::session::Session;
 use super::{follow, job_path, run_path, title};
+use crate::exec::{ENTER, Streams};
 
 /// A job without a name or a schedule is deleted so long after its run.
 pub const KEPT: Duration = Duration::from_hours(24);
@@ -34,6 +38,8 @@ const FILES_BYTES_MAX: u64 = 100_000;
 const RUN_SCRIPT: &str = r#"s=$MESOS_SANDBOX/script; printf %s "$JOB_SCRIPT" >"$s" && chmod +x "$s" && unset JOB_SCRIPT && exec "$s""#;
 /// As a shell reports SIGINT.
 const EXIT_INTERRUPTED: u8 = 130;
+const NOT_IN_SESSIONS: [&str; 8] =
+    ["job", "no_wait", "json", "name", "cron", "array", "every_agent", "retries"];
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Flags {
@@ -49,6 +55,15 @@ pub(super) struct Flags {
     /// Start JOB only if none of its runs has this token
     #[arg(long, requires = "job")]
     token: Option<String>,
+    /// Print the run as JSON when it has ended, instead of its output. With --no-wait: at once
+    #[arg(long)]
+    json: bool,
+    /// Send standard input to the command
+    #[arg(short, long, requires = "command", conflicts_with_all = NOT_IN_SESSIONS)]
+    interactive: bool,
+    /// Give the command a terminal
+    #[arg(short, long, requires = "command", conflicts_with_all = NOT_IN_SESSIONS)]
+    tty: bool,
     #[command(flatten)]
     pub(super) confirmation: Confirmation,
     #[command(flatten)]
@@ -72,6 +87,21 @@ struct Settings {
     /// Memory of each task, such as 512m [default: 128m]
     #[arg(long, visible_alias = "mem", value_parser = units::mebibytes)]
     memory: Option<f64>,
+    /// Disk space of each task, such as 10g
+    #[arg(long, value_parser = units::mebibytes)]
+    disk: Option<f64>,
+    /// GPUs of each task
+    #[arg(long, value_name = "N")]
+    gpus: Option<u32>,
+    /// Run as this user: one of the image, or else of the agent's host
+    #[arg(short, long)]
+    user: Option<String>,
+    /// Start in this directory [default: the image's, or the sandbox]
+    #[arg(long, value_name = "DIRECTORY")]
+    workdir: Option<String>,
+    /// The size of /dev/shm, such as 1g
+    #[arg(long, requires = "image", value_name = "SIZE", value_parser = units::mebibytes)]
+    shm_size: Option<f64>,
     /// Run in a container of this Docker image
     #[arg(long, value_parser = meros_draft::words::image)]
     image: Option<String>,
@@ -117,9 +147,12 @@ struct Settings {
     /// Try a failed task up to N more times
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// Kill a task after this time, such as 10m
+    /// Send a task SIGTERM after this time, such as 10m
     #[arg(long, value_parser = units::duration)]
     time_limit: Option<Duration>,
+    /// The time from then until SIGKILL [default: 30s]
+    #[arg(long, value_name = "TIME", requires = "time_limit", value_parser = units::duration)]
+    time_limit_grace: Option<Duration>,
     /// Priority class, as `meros priority list` lists them
     #[arg(long, value_name = "NAME", value_parser = crate::priorities::name)]
     priority_class: Option<String>,
@@ -131,20 +164,52 @@ fn variable(text: &str) -> Result<(String, String), &'static str> {
 
 pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Result<(), Failure> {
     let master = &Api::master(master_address);
-    let (job, args) = match flags.job {
-        Some(job) => (job, flags.command),
+    let Flags { job, command, no_wait, token, json, interactive, tty, settings, .. } = flags;
+    if interactive || tty {
+        let session =
+            Session::new(settings.image.is_some(), command, Streams { interactive, tty })?;
+        let workdir = settings.workdir.clone().filter(|_| settings.image.is_none());
+        let (job, _) = create(batch, master_address, settings, &session.holder()).await?;
+        let run = submit(batch, &job, json!({})).await?;
+        stopping_at_interrupt(batch, &run, follow::until_running(batch, &run)).await?;
+        return session.run(batch, master_address, &run, workdir).await;
+    }
+    let (job, args) = match job {
+        Some(job) => (job, command),
         None => {
-            let is_scheduled = flags.settings.cron.is_some();
-            let (job, stored) =
-                create(batch, master_address, flags.settings, &flags.command).await?;
+            let is_scheduled = settings.cron.is_some();
+            let (job, stored) = create(batch, master_address, settings, &command).await?;
             if is_scheduled {
-                outln!("submitted {job}; next run: {}", super::report::next_run(&stored));
+                match json {
+                    true => outln!("{stored:#}"),
+                    false => {
+                        outln!("submitted {job}; next run: {}", super::report::next_run(&stored));
+                    }
+                }
                 return Ok(());
             }
             (job, Vec::new())
         }
     };
-    start(batch, master, &job, &json!({"args": args, "token": flags.token}), flags.no_wait).await
+    let parameters = json!({"args": args, "token": token});
+    if !json {
+        return start(batch, master, &job, &parameters, no_wait).await;
+    }
+    let mut run = submit(batch, &job, parameters).await?;
+    if !no_wait {
+        run = stopping_at_interrupt(batch, &run, follow::until_ended(batch, run.id)).await?;
+    }
+    outln!("{:#}", json!(run));
+    if no_wait { Ok(()) } else { follow::result_of(&run) }
+}
+
+/// Asks again during a failover. The token makes sure that it gets only one run.
+async fn submit(batch: &Api, job: &str, mut parameters: Value) -> Result<Run, Failure> {
+    if parameters["token"].is_null() {
+        parameters["token"] = new_suffix().into();
+    }
+    let path = job_path(job) + "/runs";
+    outlast(async || batch.post(&path, Some(&parameters)).await).await
 }
 
 /// Starts a run. Unless it `is_detached`, prints its output and ends as it does.
@@ -155,20 +220,28 @@ pub async fn start(
     parameters: &Value,
     is_detached: bool,
 ) -> Result<(), Failure> {
-    let run: Run = batch.post(&(job_path(job) + "/runs"), Some(parameters)).await?;
+    let run = submit(batch, job, parameters.clone()).await?;
     if is_detached {
         outln!("{job} {}", run.id);
         return Ok(());
     }
+    stopping_at_interrupt(batch, &run, follow::wait(batch, master, &run)).await
+}
+
+async fn stopping_at_interrupt<T>(
+    batch: &Api,
+    run: &Run,
+    waiting: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     // Ctrl-C must stop the run as soon as its title is shown.
     let mut interrupt =
         signal(SignalKind::interrupt()).map_err(|error| Failure::new(error.to_string()))?;
-    errln!("{}", title(&run));
+    errln!("{}", title(run));
     tokio::select! {
-        result = follow::wait(batch, master, &run) => result,
+        result = waiting => result,
         Some(()) = interrupt.recv() => {
             batch.call(Method::POST, &(run_path(run.id) + "/stop"), None).await?;
-            Err(Failure::new(format!("{} is being stopped", title(&run))).exit_code(EXIT_INTERRUPTED))
+            Err(Failure::new(format!("{} is being stopped", title(run))).exit_code(EXIT_INTERRUPTED))
         }
     }
 }
@@ -214,7 +287,11 @@ async fn create(
         _ if path.starts_with("/task/docker/network") => Some("--network".to_owned()),
         _ => path.starts_with("/schedules").then(|| "--cron".to_owned()),
     };
-    let stored = batch.call(Method::PUT, &job_path(&job), Some(&definition)).await;
+    let put = async || batch.call(Method::PUT, &job_path(&job), Some(&definition)).await;
+    let stored = match put().await {
+        Err(failure) if failure.is_answer() && is_outage(&failure) => outlast(put).await,
+        stored => stored,
+    };
     Ok((job, stored.map_err(|failure| failure.name_fields(option))?))
 }
 
@@ -247,9 +324,10 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         "fetch": fetches(&settings.file)?,
         "cpus": settings.cpus,
         "mem": settings.memory,
+        "disk": settings.disk,
         "env": Value::from_iter(settings.env),
         "constraints": Value::from_iter(constraints),
-        "docker": settings.image.map(|_| container["docker"].clone()),
+        "docker": settings.image.as_ref().map(|_| container["docker"].clone()),
         "timeLimitSeconds": settings.time_limit.map(|limit| limit.as_secs_f64()),
     });
     if container["volumes"].is_array() {
@@ -263,6 +341,14 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         task["env"]["JOB_SCRIPT"] = json!(script(path)?);
         (task["cmd"], task["args"]) = (json!(RUN_SCRIPT), json!(args));
     }
+    // Earlier releases refuse these keys.
+    let grace = settings.time_limit_grace.map(|it| json!(it.as_secs_f64()));
+    for (key, value) in [("gpus", settings.gpus.map(Value::from)), ("timeLimitGraceSeconds", grace)]
+    {
+        value.into_iter().for_each(|value| task[key] = value);
+    }
+    let shm_size = settings.shm_size.map(|mebibytes| format!("{}k", (mebibytes * 1024.0).ceil()));
+    set_process(&mut task, settings.user, settings.workdir, shm_size);
     let mut job = json!({
         "description": command.join(" "),
         "task": task,
@@ -281,6 +367,35 @@ fn definition(settings: Settings, command: &[String]) -> Result<Value, Failure> 
         job["priorityClass"] = json!(class);
     }
     Ok(job)
+}
+
+/// In an image these are options of the container.
+fn set_process(
+    task: &mut Value,
+    user: Option<String>,
+    workdir: Option<String>,
+    shm_size: Option<String>,
+) {
+    if task["docker"]["image"].is_string() {
+        for (key, value) in [("user", user), ("workdir", workdir), ("shm-size", shm_size)] {
+            if let Some(value) = value {
+                meros_draft::push(
+                    &mut task["docker"]["parameters"],
+                    json!({"key": key, "value": value}),
+                );
+            }
+        }
+        return;
+    }
+    task["user"] = json!(user);
+    let Some(directory) = workdir else { return };
+    let script = task["cmd"]
+        .take()
+        .as_str()
+        .map(|line| ["sh", "-c", &format!(r#"{line} "$@""#), "sh"].map(Value::from));
+    let enter = ["sh", "-c", ENTER, "sh", &directory].into_iter().map(Value::from);
+    task["args"] =
+        enter.chain(script.into_iter().flatten()).chain(items(&task["args"]).cloned()).collect();
 }
 
 /// Parses `NAME` or `name=NAME`.
