@@ -85,8 +85,10 @@ impl Description {
             matches!(name, Name::Cpus | Name::Mem | Name::Disk | Name::Ports)
                 && now.resources.names().all(|other| other != name)
         };
+        // A host that has lost a GPU goes on with the others.
+        let may_go = |name: &Name| is_zero(name) || additive && *name == Name::Gpus;
         let before: Resources =
-            self.resources.iter().filter(|it| !is_zero(it.name())).cloned().collect();
+            self.resources.iter().filter(|it| !may_go(it.name())).cloned().collect();
         let fits = match additive {
             true => now.resources.contains(&before),
             false => now.resources == before,
@@ -96,7 +98,10 @@ impl Description {
             return Some(format!("--resources were {before}, and are {now}"));
         }
         let fits = match additive {
-            true => now.attributes.is_superset(&self.attributes),
+            true => {
+                let mut lost = self.attributes.difference(&now.attributes);
+                lost.all(|it| it.starts_with("gpu_model:") || it.starts_with("gpu_memory:"))
+            }
             false => now.attributes == self.attributes,
         };
         let listed = |attributes: &BTreeSet<String>| {

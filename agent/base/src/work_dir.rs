@@ -62,7 +62,7 @@ pub const VOLUMES: &str = "cluster-volumes-v1";
 
 /// The directory in it with the `VOLUME`s of images that are kept for restarts.
 pub const IMAGE_VOLUMES: &str = "image-volumes-v1";
-/// For each container, the names of its GPUs.
+/// For each container, the device files of its GPUs.
 pub const GPUS: &str = "gpus-v1";
 
 /// Each container's copy of the files that were sent to the cluster for it.

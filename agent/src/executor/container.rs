@@ -27,6 +27,7 @@ pub(crate) fn prepare(
     let mut spec = command::launch_spec(host, settings, launch)?;
     settings.image_volumes.hold(&spec)?;
     admit(settings, &mut spec)?;
+    add_devices(&mut spec);
     let is_closed = settings.resolver.private_ports().close_for_launch(&spec.ports)?;
     lay_out(&spec)?;
     settings.networks.iter().for_each(|it| it.announce(&spec));
@@ -35,7 +36,6 @@ pub(crate) fn prepare(
     if !spec.gpus.granted.is_empty() {
         // Otherwise the daemon would choose GPUs too.
         info.resources.retain(|it| it.name() != "gpus");
-        add_devices(&mut spec);
     }
     let volumes = mounts(spec.volumes, spec.files, spec.mounts);
     let env = environment::in_container(settings, launch, &spec.command);

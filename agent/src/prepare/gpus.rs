@@ -1,6 +1,6 @@
 //! Gives each container GPUs of its own.
 //!
-//! A file for each container has their names, for the next agent. It isn't synced: no container outlives the host's
+//! A file for each container has their device files, for the next agent. It isn't synced: no container outlives the host's
 //! page cache.
 
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ const RELEASE_WAIT: Duration = Duration::from_secs(30);
 pub(crate) struct GpuGrants {
     gpus: Gpus,
     folder: PathBuf,
-    /// By the GPU's name.
+    /// By [`Gpu::key`].
     holders: watch::Sender<BTreeMap<String, ContainerId>>,
 }
 
@@ -48,19 +48,17 @@ impl GpuGrants {
 
     fn of(&self, container: &ContainerId) -> Vec<Gpu> {
         let holders = self.holders.borrow();
-        self.gpus.0.iter().filter(|it| holders.get(&it.name) == Some(container)).cloned().collect()
+        self.gpus.0.iter().filter(|it| holders.get(&it.key()) == Some(container)).cloned().collect()
     }
 
     /// Waits until so many are free.
     async fn take(&self, container: &ContainerId, count: usize) {
         let mut changes = self.holders.subscribe();
         let take_all = |holders: &mut BTreeMap<String, ContainerId>| {
-            let free = self
-                .gpus
-                .0
-                .iter()
-                .filter(|it| holders.get(&it.name).is_none_or(|it| it == container));
-            let names = Vec::from_iter(free.take(count).map(|it| it.name.clone()));
+            let free = self.gpus.0.iter().filter(|it| {
+                it.is_present() && holders.get(&it.key()).is_none_or(|it| it == container)
+            });
+            let names = Vec::from_iter(free.take(count).map(Gpu::key));
             let is_enough = names.len() == count;
             holders
                 .extend(names.into_iter().filter(|_| is_enough).map(|it| (it, container.clone())));
@@ -86,7 +84,9 @@ impl Hook for GpuGrants {
             let taken = stop
                 .run_until_cancelled(timeout(RELEASE_WAIT, self.take(container, job.gpus)))
                 .await;
-            let lack = |_| format!("the host doesn't have {} free GPUs", job.gpus);
+            let lack = |_| {
+                format!("the host doesn't have {} free GPUs whose device files exist", job.gpus)
+            };
             taken.ok_or("it was stopped")?.map_err(lack)?;
             let own = self.of(container);
             add_devices(&own, additions);
@@ -100,7 +100,7 @@ impl Hook for GpuGrants {
                 private::make_folder(&folder)?;
                 fs::write(
                     folder.join(name),
-                    String::from_iter(own.iter().map(|it| it.name.clone() + "\n")),
+                    String::from_iter(own.iter().map(|it| it.key() + "\n")),
                 )?;
                 Ok(own.iter().filter(|_| has_image).flat_map(|it| it.edits.files()).collect())
             };
@@ -156,8 +156,11 @@ mod tests {
     #[test]
     fn the_gpus_of_an_earlier_agents_container_stay_taken() {
         let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/formats/0.4.0/gpus-v1");
-        let gpu =
-            |number| Gpu { name: format!("nvidia.com/gpu={number}"), edits: Default::default() };
+        let gpu = |number| Gpu {
+            name: format!("nvidia.com/gpu={number}"),
+            devices: vec![format!("/dev/nvidia{number}").into()],
+            edits: Default::default(),
+        };
         let grants = GpuGrants::new(Gpus((0..3).map(gpu).collect()), sample.into());
         let mut additions = Additions::default();
         grants.recover(&grants.left()[0], &mut additions);

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
+use tracing::warn;
 
 use super::Gpu;
 
@@ -109,7 +110,9 @@ pub(super) fn gpus_in(folders: &[PathBuf]) -> Result<Vec<Gpu>, CdiError> {
         let mut files = Vec::from_iter(
             fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path()),
         );
-        files.retain(|it| it.extension().is_some_and(|it| it == "json" || it == "yaml"));
+        files.retain(|it| {
+            it.extension().is_some_and(|it| it == "json" || it == "yaml" || it == "yml")
+        });
         files.sort();
         for file in files {
             let text = meros_runtime::text_file::read(&file).map_err(|error| error.to_string());
@@ -131,17 +134,27 @@ fn gpus_of(Spec { kind, mut devices, container_edits: common }: Spec) -> Vec<Gpu
     devices.sort_by_key(|it| it.name.parse::<u32>().unwrap_or(u32::MAX));
     let mut gpus = Vec::<Gpu>::new();
     for Device { name, container_edits: own } in devices {
+        let mut devices = Vec::from_iter(own.device_nodes.iter().map(|it| it.on_host().to_owned()));
+        devices.sort();
         let edits = Edits {
             env: [common.env.clone(), own.env].concat(),
             device_nodes: [common.device_nodes.clone(), own.device_nodes].concat(),
             mounts: [common.mounts.clone(), own.mounts].concat(),
         };
-        // A file outlasts a card that was taken out.
-        let is_present =
-            edits.device_nodes[common.device_nodes.len()..].iter().all(|it| it.on_host().exists());
-        if is_present && gpus.iter().all(|it| it.edits.device_nodes != edits.device_nodes) {
-            gpus.push(Gpu { name: format!("{kind}={name}"), edits });
+        if gpus.iter().all(|it| it.devices != devices) {
+            gpus.push(Gpu { name: format!("{kind}={name}"), devices, edits });
         }
+    }
+    // A file outlasts a card that was taken out, and the driver that it names.
+    for gpu in gpus.extract_if(.., |it| !it.is_present()) {
+        warn!(
+            gpu = gpu.name,
+            devices = gpu.key(),
+            "this GPU isn't offered: a device file is missing"
+        );
+    }
+    if let Some(Mount { host_path, .. }) = common.mounts.iter().find(|it| !it.host_path.exists()) {
+        warn!(kind, file = %host_path.display(), "a file of the driver is missing: generate the CDI file again");
     }
     gpus
 }

@@ -18,6 +18,8 @@ pub struct Gpus(pub Vec<Gpu>);
 pub struct Gpu {
     /// As in `nvidia.com/gpu=0`.
     pub name: String,
+    /// Its own device files on the host. Unlike its name, they stay when the CDI file is written anew.
+    pub devices: Vec<PathBuf>,
     /// With those that all devices of its file need.
     pub edits: Edits,
 }
@@ -27,6 +29,18 @@ pub struct Gpu {
 pub struct DeviceAccess {
     pub granted: Vec<Node>,
     pub denied: Vec<PathBuf>,
+}
+
+impl Gpu {
+    /// Whether its device files exist.
+    pub fn is_present(&self) -> bool {
+        self.devices.iter().all(|it| it.exists())
+    }
+
+    /// Its device files as one line.
+    pub fn key(&self) -> String {
+        Vec::from_iter(self.devices.iter().map(|it| it.to_string_lossy())).join(" ")
+    }
 }
 
 impl Gpus {
