@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meros_proto::resources::Resources;
+use meros_proto::resources::{Resources, Scalar};
 
 /// Each free GPU keeps this part of its equal share of the host.
 const KEPT: f64 = 0.5;
@@ -12,15 +12,17 @@ pub fn ignores_gpus(labels: &BTreeMap<String, String>) -> bool {
     labels.get("GPU_SCHEDULING_BEHAVIOR").is_some_and(|it| it == "unrestricted")
 }
 
-/// Whether a task without GPUs would leave too little of what is `free` on an agent with `total`.
-pub fn strands_gpus(total: &Resources, free: &Resources, cpus: f64, mem: f64) -> bool {
-    if free.gpus().is_zero() || total.gpus().is_zero() {
+/// Whether a framework whose tasks use so many CPUs and MiB on an agent with `total` leaves too little for its free GPUs.
+///
+/// What is free of those can't be told from an offer, which a quota may have cut.
+pub fn strands_gpus(total: &Resources, free_gpus: Scalar, [cpus, mem]: [f64; 2]) -> bool {
+    if free_gpus.is_zero() || total.gpus().is_zero() {
         return false;
     }
-    let kept = KEPT * free.gpus().as_f64() / total.gpus().as_f64();
-    [(free.cpus(), total.cpus(), cpus), (free.mem(), total.mem(), mem)]
-        .into_iter()
-        .any(|(free, total, taken)| free.as_f64() - taken < total.as_f64() * kept)
+    let usable = 1.0 - KEPT * free_gpus.as_f64() / total.gpus().as_f64();
+    // Resources have three decimals.
+    let exceeds = |used: f64, total: Scalar| used - total.as_f64() * usable > 1e-4;
+    exceeds(cpus, total.cpus()) || exceeds(mem, total.mem())
 }
 
 #[cfg(test)]
@@ -31,19 +33,18 @@ mod tests {
 
     #[test]
     fn each_free_gpu_keeps_half_of_its_share() {
-        let parse = |text| Resources::parse(text, &Role::star()).unwrap();
-        let total = parse("cpus:16;mem:1600;gpus:4");
-        for (free, cpus, mem, strands) in [
-            ("cpus:16;mem:1600;gpus:4", 8.0, 800.0, false),
-            ("cpus:16;mem:1600;gpus:4", 8.5, 1.0, true),
-            ("cpus:16;mem:1600;gpus:4", 1.0, 801.0, true),
-            ("cpus:6;mem:900;gpus:1", 4.0, 700.0, false),
-            ("cpus:6;mem:900", 6.0, 900.0, false),
+        let total = Resources::parse("cpus:16;mem:1600;gpus:4", &Role::star()).unwrap();
+        for (free, used, strands) in [
+            (4.0, [8.0, 800.0], false),
+            (4.0, [8.5, 1.0], true),
+            (4.0, [1.0, 801.0], true),
+            (1.0, [14.0, 1400.0], false),
+            (0.0, [16.0, 1600.0], false),
         ] {
             assert_eq!(
-                strands_gpus(&total, &parse(free), cpus, mem),
+                strands_gpus(&total, Scalar::from_f64(free).unwrap(), used),
                 strands,
-                "{free} {cpus} {mem}"
+                "{free} {used:?}"
             );
         }
     }

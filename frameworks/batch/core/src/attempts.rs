@@ -75,6 +75,7 @@ impl Batch {
             });
             let run = &self.runs[&id];
             self.queue.shares.begin(&run.info, now);
+            self.queue.loads.add(&run.info, &run.live[&index]);
             let task = task_info(&run.info, &run.live[&index], &offer.agent, &resources);
             launches.push(Arc::new(self.with_own_network(&run.info.spec, task)));
             let (spec, task) = (Arc::clone(&run.info.spec), run.info.task_id(&run.live[&index]));
@@ -355,6 +356,7 @@ impl Batch {
         self.forget_task(id, index, &task);
         if self.runs[&id].live[&index].launched_at.is_some() {
             self.queue.shares.end(&self.runs[&id].info, now);
+            self.queue.loads.remove(&self.runs[&id].info, &self.runs[&id].live[&index]);
         }
         let (run, kind) = (&self.runs[&id], usize::from(state == AttemptState::Succeeded));
         let (spec, kept) = (Arc::clone(&run.info.spec), run.ended[kind].len());

@@ -32,6 +32,7 @@ mod demand;
 mod dependents;
 mod every_agent;
 mod jobs;
+mod loads;
 mod namespaces;
 pub mod notices;
 mod pause;

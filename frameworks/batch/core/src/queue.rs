@@ -24,6 +24,7 @@ use meros_service_core::{
 use rand::rngs::StdRng;
 
 use crate::Millis;
+use crate::loads::Loads;
 use crate::roles::Roles;
 use crate::run::{RunId, RunInfo};
 use crate::shares::{Shares, User};
@@ -106,6 +107,7 @@ pub(crate) struct LaunchQueue {
     classes: BTreeMap<Arc<Needs>, Class>,
     members: BTreeMap<RunId, (Arc<Needs>, User, Rank)>,
     pub(crate) shares: Shares,
+    pub(crate) loads: Loads,
     needs_revive: bool,
     revived_at: Option<Mono>,
     pub(crate) reporter: DemandReporter<ClassKey>,
@@ -291,7 +293,8 @@ impl LaunchQueue {
             }
             match needs.resources.take(&matching.free, rng) {
                 Ok(taken)
-                    if needs.yields_to_gpus && matching.would_strand_gpus(&taken.resources) =>
+                    if needs.yields_to_gpus
+                        && matching.would_strand_gpus(&self.loads, &taken.resources) =>
                 {
                     class.reject(matching.offer, Rejection::KeptForGpus);
                 }
@@ -343,10 +346,15 @@ impl LaunchQueue {
     ) -> Option<Waiting> {
         let (needs, class, region) =
             (&key.needs, self.classes.get(&key.needs)?, self.region.as_deref());
-        // A hold would take what the GPUs keep.
-        let kept = needs.yields_to_gpus.then(|| feed.with_gpus()).filter(|it| !it.is_empty());
+        let amount = |name| {
+            needs.resources.scalars.iter().find(|it| it.0 == name).map_or(0.0, |it| it.1.as_f64())
+        };
+        let is_always_kept = |agent: &Agent| {
+            let used = [amount(Name::Cpus), amount(Name::Mem)];
+            feed.get(&agent.id).is_some_and(|it| strands_gpus(&it.total, it.total.gpus(), used))
+        };
         let agents = match needs.constraints.is_empty()
-            && kept.is_none()
+            && (!needs.yields_to_gpus || feed.with_gpus().is_empty())
             && needs.avoided.is_empty()
             && *place == VolumePlace::Anywhere
             && region.is_none()
@@ -359,7 +367,7 @@ impl LaunchQueue {
                     && exclusion(&class.rules, agent, region).is_none()
                     && class.rules.outage(agent).is_none()
                     && !needs.avoided.contains(&agent.id)
-                    && kept.is_none_or(|it| !it.contains(&agent.id))
+                    && !(needs.yields_to_gpus && is_always_kept(agent))
             }),
         };
         Some(Waiting {
@@ -441,9 +449,12 @@ impl Rejection {
 }
 
 impl Matching<'_> {
-    fn would_strand_gpus(&self, taken: &Resources) -> bool {
-        let (cpus, mem) = (taken.cpus().as_f64(), taken.mem().as_f64());
-        self.total.as_ref().is_some_and(|total| strands_gpus(total, &self.free, cpus, mem))
+    fn would_strand_gpus(&self, loads: &Loads, taken: &Resources) -> bool {
+        self.total.as_ref().is_some_and(|total| {
+            let [cpus, mem] = loads.on(self.offer.agent.id.as_str());
+            let used = [cpus + taken.cpus().as_f64(), mem + taken.mem().as_f64()];
+            strands_gpus(total, self.free.gpus(), used)
+        })
     }
 }
 

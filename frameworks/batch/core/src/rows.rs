@@ -326,6 +326,7 @@ impl Batch {
         let (mut live, now) = (Vec::new(), self.now());
         for (id, run) in &mut self.runs {
             self.queue.shares.restore(run, now);
+            run.live.values().for_each(|it| self.queue.loads.add(&run.info, it));
             for ended in &mut run.ended {
                 ended.make_contiguous().sort_unstable_by_key(|attempt| attempt.ended_at);
             }

@@ -221,6 +221,7 @@ impl Batch {
             self.forget_task(id, attempt.index, &run.info.task_id(attempt));
             if attempt.launched_at.is_some() {
                 self.queue.shares.end(&run.info, self.now());
+                self.queue.loads.remove(&run.info, attempt);
             }
         }
         self.space.forget_run(&run.info);

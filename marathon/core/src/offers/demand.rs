@@ -237,12 +237,10 @@ impl Marathon {
         let mut round = Round::default();
         let it = self.candidate(&mut round, Arc::clone(spec), Change::default());
         let mut qualifies = |agent: &Agent| {
-            // A hold would take what the GPUs keep.
-            let is_kept = self.agents.with_gpus().contains(&agent.id) && self.yields_to_gpus(spec);
             !it.rules.excludes(agent, self.connection.region())
                 && it.rules.outage(agent).is_none()
                 && it.rules.broken(agent, &it.neighbours).is_none()
-                && !is_kept
+                && !super::gpus::is_always_kept(self, &agent.id, spec)
                 && round.locations.allow(&self.instances, &it.relations, agent)
         };
         let Some(homes) = homes else { return Qualifying::those(&self.agents, qualifies) };

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_placement::{Agent, Neighbours, Rules, TakenResources, ignores_gpus, strands_gpus};
-use meros_proto::ids::AgentId;
+use meros_placement::{Agent, Neighbours, Rules, TakenResources};
 use meros_proto::labels::ENV_PREFIX;
 use meros_proto::resources::Resources;
 use meros_proto::time::Now;
@@ -14,7 +13,6 @@ use meros_proto::v1::offer::{Operation, operation};
 use super::explain::{NoMatch, UnusedOffer};
 use super::{Maintenance, Offer};
 use crate::apps::RunSpec;
-use crate::config::GpuScheduling;
 use crate::connection::Change;
 use crate::instances::{Condition, ContainerTask, Instance, Task};
 use crate::output::Call;
@@ -90,7 +88,7 @@ impl Marathon {
         let is_excluded = rules.excludes(&offer.agent, self.connection.region())
             || rules.outage(&offer.agent).is_some()
             || rules.broken(&offer.agent, neighbours).is_some();
-        let is_scarce = self.is_kept_for_gpus(&offer.agent.id, free, spec);
+        let is_scarce = super::gpus::is_kept(self, &offer.agent.id, free, spec);
         let all = [
             (is_excluded, NoMatch::UnfulfilledConstraint),
             (self.is_in_maintenance(now, offer), NoMatch::AgentMaintenance),
@@ -103,32 +101,6 @@ impl Marathon {
     pub(crate) fn qualifies(&self, agent: &Agent, rules: &Rules) -> bool {
         !rules.excludes(agent, self.connection.region())
             && rules.broken(agent, &rules.neighbours(std::iter::empty())).is_none()
-    }
-
-    /// Whether what is `free` on an agent is reserved for apps that need GPUs (`--gpu_scheduling_behavior`).
-    pub(super) fn is_kept_for_gpus(
-        &self,
-        agent: &AgentId,
-        free: &Resources,
-        spec: &RunSpec,
-    ) -> bool {
-        if free.gpus().is_zero() || !self.yields_to_gpus(spec) {
-            return false;
-        }
-        let tasks = || spec.containers().iter().map(|it| &it.task).chain([spec]);
-        let (cpus, mem) = (tasks().map(|it| it.cpus).sum(), tasks().map(|it| it.mem).sum());
-        let total = self.agents.get(agent).map_or(free, |it| &it.total);
-        self.config.gpu_scheduling == GpuScheduling::Restricted
-            || strands_gpus(total, free, cpus, mem)
-    }
-
-    /// Whether an app needs no GPUs, and hasn't asked to run beside them all the same.
-    pub(super) fn yields_to_gpus(&self, spec: &RunSpec) -> bool {
-        self.config.gpu_scheduling != GpuScheduling::Unrestricted
-            && !spec.global
-            && !ignores_gpus(&spec.labels)
-            && spec.gpus == 0
-            && spec.containers().iter().all(|it| it.task.gpus == 0)
     }
 
     pub(crate) fn is_in_maintenance(&self, now: Now, offer: &Offer) -> bool {

@@ -24,6 +24,7 @@ mod candidate;
 pub(crate) mod demand;
 pub mod explain;
 pub(crate) mod global;
+mod gpus;
 pub(crate) mod launch;
 pub(crate) mod matching;
 mod moves;

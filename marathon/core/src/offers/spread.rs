@@ -216,7 +216,7 @@ impl Marathon {
         let is_eligible = self.qualifies(agent, rules)
             && !rules.is_full(agent, &candidate.neighbours)
             && candidate.needs.could_ever_fit(&known.total)
-            && !self.is_kept_for_gpus(id, &known.total, spec)
+            && !super::gpus::is_always_kept(self, id, spec)
             && round.locations.allow(&self.instances, &candidate.relations, agent);
         is_eligible.then(|| self.rank(now, &mut round.locations, candidate, agent))
     }
