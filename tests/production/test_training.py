@@ -6,9 +6,12 @@ The GPUs are device files without a driver: opening one fails with "No such devi
 from __future__ import annotations
 
 import json
+import shutil
+import unittest
 
 from cluster import MEROS, kill, wait_for
-from test_images import WithMember
+from test_hosts import OPTIONS
+from test_images import IMAGES, WithMember
 from test_setup import eventually, meros, tasks
 
 DRIVER = "/var/lib/meros/driver"
@@ -70,6 +73,18 @@ class Training(WithMember):
             self.leave_room_for_gpus()
             self.run_through_a_failover()
 
+    @unittest.skipUnless(shutil.which("dockerd"), "needs Docker")
+    def test_a_docker_container_gets_its_own_gpu(self):
+        with self.logs_on_failure():
+            self.one.start("daemon", "dockerd --data-root /var/lib/meros/.host/docker")
+            eventually(self.one, f"docker load -i {IMAGES}/busybox.tar")
+            self.install(self.one, "nvidia.yaml", NVIDIA, "nvidia0 nvidia1 nvidiactl")
+            self.init(self.one, f"{OPTIONS} --agent-flag containerizers=mesos,docker")
+            meros(self.one, "app run --name serve --gpus 1 busybox sleep 9999")
+            self.assertEqual(self.one.run("docker ps --format {{.Image}}").count("busybox"), 1)
+            found = meros(self.one, f"job run --gpus 1 --image busybox -- sh -c 'cat /usr/lib64/libcuda.so.1; {IN_IMAGE}'")
+            self.assertEqual(found.split(), ["driver", "nvidia1", "nvidiactl"])
+
     def job(self, options, script):
         return self.laptop.run(f"{MEROS} job run {options} -- sh -c '{script}'").split()
 
@@ -82,15 +97,19 @@ class Training(WithMember):
         self.assertLessEqual({"1234", "102400"}, set(found))
         saves = 'trap "echo saved; exit 0" TERM; sleep 99 & wait'
         self.assert_member_is_refused(f"job run --image busybox --time-limit 5s -- sh -c '{saves}'", "saved.*time limit")
+        self.assert_member_is_refused(f"job run -i --image busybox --time-limit 8s -- sh -c '{saves}' </dev/null", "saved.*time limit")
+
+    def install(self, host, file, text, devices):
+        (self.lan.folder / file).write_text(text)
+        host.run(f"""
+            mkdir -p {DRIVER} /etc/cdi; cd {DRIVER}; cp {self.lan.folder}/{file} /etc/cdi
+            minor=0; for name in {devices}; do mknod -m 666 $name c 60 $((minor++)); done
+            echo driver >libcuda.so.550.54.15; ln -s libcuda.so.550.54.15 libcuda.so.1""")
 
     def install_gpus(self):
-        self.write("nvidia.yaml", NVIDIA)
-        self.write("amd.json", json.dumps(AMD))
-        for host, file, names in ((self.one, "nvidia.yaml", "nvidia0 nvidia1 nvidiactl"), (self.two, "amd.json", "renderD128 kfd")):
-            host.run(f"""
-                mkdir -p {DRIVER} /etc/cdi; cd {DRIVER}; cp {self.folder}/{file} /etc/cdi
-                minor=0; for name in {names}; do mknod -m 666 $name c 60 $((minor++)); done
-                echo driver >libcuda.so.550.54.15; ln -s libcuda.so.550.54.15 libcuda.so.1""")
+        self.install(self.one, "nvidia.yaml", NVIDIA, "nvidia0 nvidia1 nvidiactl")
+        self.install(self.two, "amd.json", json.dumps(AMD), "renderD128 kfd")
+        for host in (self.one, self.two):
             kill(host, "agent")
         wait_for("three GPUs", lambda: self.gpus() == 3)
 
@@ -133,6 +152,12 @@ class Training(WithMember):
         eventually(self.laptop, f"{MEROS} job why greedy | grep 'kept for its free GPUs'")
         self.job(f"--gpus 2 --cpus {cpus / 2}", "true")
         self.member("job remove greedy --force")
+        meros(self.one, "namespace update shop --quota 'cpus:1;mem:1024'")
+        self.job("--image busybox", "true")
+        self.member("app run --name small --stop-grace-period 0s --timeout 1m busybox sleep 9999")
+        self.one.run(f"rm {DRIVER}/nvidia0")
+        kill(self.one, "agent")
+        wait_for("two GPUs", lambda: self.gpus() == 2)
 
     def run_through_a_failover(self):
         self.laptop.start("run", f"sh -c '{MEROS} job run --name once -- sh -c \"echo began; sleep 8; exit 7\"; echo code $?'")

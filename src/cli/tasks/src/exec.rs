@@ -118,7 +118,8 @@ pub(crate) async fn attach_to(session: Session, flags: AttachOptions) -> Result<
     let call = json!({"type": "ATTACH_CONTAINER_OUTPUT", "attach_container_output": attach});
     let input = if flags.interactive { read_input(true) } else { mpsc::channel(1).1 };
     let (is_raw, takes_signals) = (flags.tty, flags.sig_proxy);
-    Remote { session, input, is_raw, takes_signals, can_detach: flags.tty }.talk(&call).await
+    let remote = Remote { session, input, is_raw, takes_signals, can_detach: flags.tty };
+    std::process::exit(remote.talk(&call).await?)
 }
 
 pub async fn run(flags: Flags) -> Result<(), Failure> {
@@ -133,8 +134,7 @@ pub async fn run_in(
     streams: Streams,
     options: Options,
 ) -> Result<(), Failure> {
-    let container = locate(cluster, task, options.confirmation).await?;
-    run_as(Session::inside(&container.agent, &container.id)?, command, streams, options).await
+    std::process::exit(code_in(cluster, task, command, streams, options).await?)
 }
 
 /// The `Environment` of options such as `NAME=VALUE` and `NAME`.
@@ -150,9 +150,30 @@ pub(crate) fn environment(options: &[String]) -> Value {
 pub async fn run_as(
     session: Session,
     command: Vec<String>,
-    Streams { interactive, tty }: Streams,
+    streams: Streams,
     options: Options,
 ) -> Result<(), Failure> {
+    std::process::exit(code_of(session, command, streams, options).await?)
+}
+
+/// As [`run_in`], but returns the code.
+pub(crate) async fn code_in(
+    cluster: &Cluster,
+    task: &str,
+    command: Vec<String>,
+    streams: Streams,
+    options: Options,
+) -> Result<i32, Failure> {
+    let container = locate(cluster, task, options.confirmation).await?;
+    code_of(Session::inside(&container.agent, &container.id)?, command, streams, options).await
+}
+
+async fn code_of(
+    session: Session,
+    command: Vec<String>,
+    Streams { interactive, tty }: Streams,
+    options: Options,
+) -> Result<i32, Failure> {
     let enter = options.workdir.iter().flat_map(|it| ["/bin/sh", "-c", ENTER, "sh", it]);
     let command = Vec::from_iter(enter.chain(command.iter().map(String::as_str)));
     let command = json!({
@@ -186,8 +207,8 @@ impl Options {
 }
 
 impl Remote {
-    /// Exits with the process's code, unless the user detaches.
-    async fn talk(mut self, call: &Value) -> Result<(), Failure> {
+    /// Returns the process's exit code, or 0 if the user detaches.
+    async fn talk(mut self, call: &Value) -> Result<i32, Failure> {
         let raw_mode = self.is_raw.then(RawMode::enter).transpose()?;
         let (agent, id) = (&self.session.agent, &self.session.container_id());
         let output = Records::open(agent, call).await?;
@@ -196,11 +217,11 @@ impl Remote {
         let resized = catch_signals(&[SignalKind::window_change()])?;
         tokio::select! {
             printed = print_output(output) => printed?,
-            detached = send_input(&self.session, &mut self.input, resized, self.is_raw, self.can_detach) => return detached,
+            detached = send_input(&self.session, &mut self.input, resized, self.is_raw, self.can_detach) => return detached.map(|()| 0),
             Err(failure) = send_signals(agent, id, signals), if self.takes_signals => return Err(failure),
         }
         drop(raw_mode);
-        std::process::exit(exit_code(agent, id).await?)
+        exit_code(agent, id).await
     }
 }
 

@@ -3,21 +3,29 @@
 //! A task's own input never ends, and what it prints before a client attaches isn't shown. So the task only waits for
 //! the command's exit code at a named pipe, and exits with it. If the client goes away, the pipe closes without one.
 
+use std::time::Duration;
+
 use meros_api::jobs::Run;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
+use meros_cli_shared::output::terminal::escape;
 use meros_sdk::http::Method;
+use tokio::time::timeout;
 
-use super::run_path;
+use super::{follow, run_path};
 use crate::exec::{self, Options, Streams};
 
-/// It gives up if no command has come after a minute. The last second lets the client read the command's end.
+/// It gives up if no command has come after 30 s, and passes SIGTERM on. The last second lets the client read the command's end.
 const HOLD: &str = r#"p=$1; rm -f "$p"; mkfifo "$p" || exit 126; trap 'exit 143' TERM
-(sleep 60; : >"$p") & timer=$!; exec <"$p"; kill $timer 2>/dev/null; read code; sleep 1; exit "${code:-129}""#;
-/// The trap keeps Ctrl-C from ending this shell before the command.
-const REPORT: &str = r#"p=$1; shift; until [ -p "$p" ]; do sleep 0.1; done; exec 9>"$p"; trap : INT QUIT
-"$@" 9>&-; code=$?; echo $code >&9; exit $code"#;
+(sleep 30; : >"$p") & timer=$!; exec <"$p"; kill $timer 2>/dev/null; read pid || exit 129
+trap 'again=1; kill "$pid" 2>/dev/null' TERM; again=1
+while [ "$again" ]; do again=; read code && break; done; sleep 1; exit "${code:-129}""#;
+/// The trap keeps signals from ending this shell before the command.
+const REPORT: &str = r#"p=$1; shift; until [ -p "$p" ]; do sleep 0.1; done; exec 9>"$p"; trap : INT QUIT TERM
+sh -c 'echo $$ >&9; exec "$@" 9>&-' sh "$@"; code=$?; echo $code >&9; exit $code"#;
+/// For the run to end after its command.
+const END_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct Session {
     /// The line of the shell that sets `$1` to the pipe's path.
@@ -67,11 +75,20 @@ impl Session {
             started.attempts().next_back().and_then(|it| it.task_id.clone()).unwrap_or_default();
         let cluster = Cluster { master: master.to_owned(), marathon: master.to_owned() };
         let command = [self.shell(REPORT), self.command].concat();
-        let result =
-            exec::run_in(&cluster, &task, command, self.streams, Options::in_directory(workdir))
+        let code =
+            exec::code_in(&cluster, &task, command, self.streams, Options::in_directory(workdir))
                 .await;
-        // The task ends by itself if this fails.
-        let _ = batch.call(Method::POST, &(path + "/stop"), None).await;
-        result
+        // Only the run tells of a time limit or a lack of memory.
+        let ended =
+            timeout(END_WAIT, follow::until_ended(batch, run.id)).await.ok().and_then(Result::ok);
+        if ended.is_none() && !matches!(code, Ok(0..128)) {
+            // Its task was preempted, and would be started again. That one ends by itself if this fails.
+            let _ = batch.call(Method::POST, &(path + "/stop"), None).await;
+            errln!("the command was ended; `meros job why {}` explains", escape(&run.job));
+        }
+        if let Some(Err(failure)) = ended.as_ref().map(follow::result_of) {
+            return Err(failure);
+        }
+        std::process::exit(code?)
     }
 }
