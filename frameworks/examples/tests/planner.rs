@@ -146,9 +146,11 @@ fn more_tasks_than_fit_run_once_each_and_failures_back_off() {
     running.wait_for_words(&["why", "broken"], "status 3");
     running.wait_for_words(&["why", "broken"], "| no table");
     running.wait_for_words(&["why", "sick"], "unhealthy");
-    running.want("refused", Task::command("true").priority_class("none"), 1);
+    running.want("refused", Task::command("true").secret("WORD", "missing"), 1);
+    running.wait_for_words(&["why", "test"], "no secret missing");
     running.wait_for_words(&["why", "refused"], "the master has refused a task");
     running.want("ken", Task::command("echo whole name; exec sleep 999"), 1);
+    running.wait_for_words(&["tasks"], "\nken");
     running.wait_for_words(&["why", "ken"], "1 running");
     running.wait_for_words(&["logs", "ken"], "whole name");
     let is_failing = |line: &str| line.starts_with("broken") && line.contains("failing");

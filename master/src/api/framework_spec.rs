@@ -85,7 +85,13 @@ fn permitted(api: &Api, caller: &Caller, spec: FrameworkSpec) -> Result<Framewor
         !api.guard.permits(caller, Action::RegisterFramework, object)
     });
     match refused {
-        Some(role) => Err(not_authorized(&format!("use role '{role}'"), Action::RegisterFramework)),
+        Some(role) => {
+            let why = not_authorized(&format!("use role '{role}'"), Action::RegisterFramework);
+            match api.guard.is_confined(caller) {
+                true => Err(format!("{why}. A member's role is the name of its namespace")),
+                false => Err(why),
+            }
+        }
         None => Ok(spec),
     }
 }

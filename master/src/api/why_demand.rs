@@ -64,7 +64,7 @@ fn demand(it: &DemandExplanation) -> offers::Demand {
         DemandState::Fits => ("FITS", "an agent has room, so it is left to ordinary offers"),
         DemandState::Blocked if it.exceeds_quota => (
             "BLOCKED",
-            "the quota of its role or namespace has no room for it; it waits for tasks to end, or for a higher quota",
+            "the quota of its role or namespace is used up, or too small for it; it waits for tasks to end",
         ),
         DemandState::Blocked if it.preempts => {
             ("BLOCKED", "no agent has room, and no further tasks can be preempted for it now")

@@ -75,7 +75,7 @@ async fn nobody_grants_more_than_they_have_and_a_token_is_shown_once() {
             .await
             .stdout;
     }
-    assert!(shown.ends_with("policies   deployer:shop\n"), "{shown}");
+    assert!(shown.ends_with("policies   deployer:shop\nnamespace  shop\n"), "{shown}");
 
     // A stranger at the same address locks out nobody.
     let basic =

@@ -292,8 +292,9 @@ impl<P: Planner> Handler for Planned<'_, P> {
     }
 
     async fn subscribed(&mut self, cluster: &mut Cluster) -> HandlerResult {
-        // Only a framework that has sent a report takes part in preemption.
-        Ok(cluster.calls().send_extension(call::Message::Demand(Default::default()))?)
+        // Only a framework that has sent a report takes part in preemption. If this fails, it subscribes again.
+        let _ = cluster.calls().send_extension(call::Message::Demand(Default::default()));
+        Ok(())
     }
 
     async fn offers(&mut self, cluster: &mut Cluster, offers: Vec<Offer>) -> HandlerResult {

@@ -130,7 +130,10 @@ impl Rules {
         match self.spec.has(Privilege::Host) || is_plain && self.spec.notify.iter().any(covers) {
             true => Ok(()),
             // A URL may contain a secret.
-            false => Err(self.lacks("such recipient of notifications")),
+            false => {
+                let remedy = format!("`meros namespace update {} --notify @DOMAIN`", self.name);
+                Err(self.lacks(&format!("such recipient of notifications; the cluster's admin allows some, as with {remedy}")))
+            }
         }
     }
 

@@ -24,7 +24,8 @@ pub(super) async fn run(master: &Api, frameworks: &Value, name: &str, format: Fo
             tasks.iter().filter(|it| it.framework_id == framework.id && it.name == name),
         );
         let demand = framework.demands.0.demands.iter().find(|it| it.id == name);
-        if own.is_empty() && demand.is_none() {
+        let refusal = framework.demands.refusal_of(name);
+        if own.is_empty() && demand.is_none() && refusal.is_none() {
             continue;
         }
         let running = own.iter().filter(|it| it.state == "TASK_RUNNING").count();
@@ -52,7 +53,7 @@ pub(super) async fn run(master: &Api, frameworks: &Value, name: &str, format: Fo
         for sentence in framework.demands.sentences(name, |id| own.iter().any(|it| it.id == id)) {
             outln!("  {}", escape(&sentence));
         }
-        if let Some(cause) = framework.demands.refusal_of(name).filter(|_| waiting > 0) {
+        if let Some(cause) = refusal.filter(|_| waiting > 0 || running == 0) {
             outln!("  the master has refused a task: {}", escape(cause));
         }
         if let Some(task) = failed {
