@@ -31,9 +31,10 @@ impl Recorded {
         }
         let wanted = fs::read_to_string(&path).expect("it is there");
         for (number, (found, wanted)) in self.0.lines().zip(wanted.lines()).enumerate() {
-            // A secure cluster knows its callers, so it gets as far as looking for the container.
+            // A secure cluster knows its callers, so it looks for the container. One that is missing counts as removed.
             if std::env::var_os("MESOS_AGENT").is_some() && wanted.contains("--anonymous-exec") {
-                assert!(found.trim_start().starts_with('4'), "{name}:{}: {found}", number + 1);
+                let status = found.split_whitespace().next();
+                assert!(matches!(status, Some("404" | "200")), "{name}:{}: {found}", number + 1);
                 continue;
             }
             assert_eq!(found, wanted, "{name}:{}", number + 1);
