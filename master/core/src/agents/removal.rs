@@ -21,8 +21,9 @@ use crate::output::Effect;
 use crate::timers::Timer;
 use crate::{Master, Out};
 
-/// So many tasks may become unreachable at once, and then in each second.
-const LOST_TASKS_MAX: u32 = 10_000;
+/// So many tasks may become unreachable at once, and then in each second. Marathon stores each loss before it
+/// answers later requests, and three masters that share two cores store about 6,000 a second.
+const LOST_TASKS_MAX: u32 = 2_000;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Silent agents that wait to be marked unreachable.

@@ -384,15 +384,15 @@ fn the_tasks_of_many_silent_agents_are_lost_no_faster_than_a_scheduler_reads() {
         (0..4).map(|number| cluster.register(None, numbered(number), Vec::new(), Vec::new()).0),
     );
     for (number, agent) in agents.iter().enumerate() {
-        let tasks = (0..6_000).map(|task| {
+        let tasks = (0..1_200).map(|task| {
             reported(&scheduler.id, &format!("{number}-{task}"), "cpus:1", TaskState::TaskRunning)
         });
         let framework = FrameworkReport { id: scheduler.id.clone(), spec: aware() };
         cluster.register(Some(&agent.id), numbered(number), tasks.collect(), vec![framework]);
     }
-    assert_eq!(cluster.wait(seconds(SILENT)).statuses().len(), 12_000);
-    assert_eq!(cluster.wait(Duration::from_millis(500)).statuses().len(), 6_000);
-    assert_eq!(cluster.wait(Duration::from_millis(500)).statuses().len(), 6_000);
+    assert_eq!(cluster.wait(seconds(SILENT)).statuses().len(), 2_400);
+    assert_eq!(cluster.wait(Duration::from_millis(500)).statuses().len(), 1_200);
+    assert_eq!(cluster.wait(Duration::from_millis(500)).statuses().len(), 1_200);
 }
 
 #[test]
