@@ -46,9 +46,16 @@ pub(crate) struct FetchAhead {
     others: Runtimes,
     secrets: Arc<SecretClient>,
     link: LinkHandle,
-    /// The namespace that confines each request, by the ids of its framework and of the request.
-    under_way: Mutex<HashMap<(String, String), Option<String>>>,
+    /// By the ids of the framework and of the request.
+    under_way: Mutex<HashMap<(String, String), UnderWay>>,
     done: CancellationToken,
+}
+
+#[derive(Debug)]
+struct UnderWay {
+    /// The one that confines it.
+    namespace: Option<String>,
+    withdrawn: CancellationToken,
 }
 
 impl FetchAhead {
@@ -77,9 +84,16 @@ impl FetchAhead {
         })
     }
 
-    /// Doesn't wait. A request that is repeated while it is worked on gets one answer.
+    /// Doesn't wait. A request that is repeated while it is worked on gets one answer. If the repetition names
+    /// nothing to fetch, the work ends without one.
     pub(crate) fn start(self: &Arc<Self>, request: link::Fetch) {
         let key = (request.framework_id.clone(), request.request_id.clone());
+        if request.command_info.is_empty()
+            && request.container_info.is_empty()
+            && let Some(earlier) = lock(&self.under_way).remove(&key)
+        {
+            return earlier.withdrawn.cancel();
+        }
         let spec = match self.spec_of(request) {
             Ok(spec) => spec,
             Err(why) => return self.answer(key, Err(why), false),
@@ -90,7 +104,7 @@ impl FetchAhead {
             return;
         }
         let of_namespace =
-            under_way.values().filter(|other| other.is_some() && **other == namespace);
+            under_way.values().filter(|other| namespace.is_some() && other.namespace == namespace);
         if of_namespace.count() >= NAMESPACE_REQUESTS_MAX {
             return;
         }
@@ -98,9 +112,9 @@ impl FetchAhead {
             let busy = "the agent is busy with other downloads".to_owned();
             return self.answer(key, Err(busy), true);
         }
-        under_way.insert(key.clone(), namespace);
-        let own = Arc::clone(self);
-        spawn(self.done.clone().run_until_cancelled_owned(async move {
+        let (own, withdrawn) = (Arc::clone(self), self.done.child_token());
+        under_way.insert(key.clone(), UnderWay { namespace, withdrawn: withdrawn.clone() });
+        spawn(withdrawn.run_until_cancelled_owned(async move {
             let result = tokio::time::timeout(DURATION_MAX, own.fetch(spec)).await;
             lock(&own.under_way).remove(&key);
             let too_long = |_| Err(format!("it took more than {} s", DURATION_MAX.as_secs()));

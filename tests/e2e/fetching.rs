@@ -1,8 +1,12 @@
 //! URIs are fetched from an app's definition into its sandbox.
 
 use std::fs;
+use std::time::Duration;
 
 use serde_json::json;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpListener;
+use tokio::time::timeout;
 
 use crate::cluster::Dev;
 use crate::marathon::{deploy, sleeper};
@@ -32,5 +36,24 @@ async fn fetched_files_are_in_the_sandbox() {
         "uri": format!("file://{program}"), "extract": true, "executable": true, "cache": false,
     });
     assert_eq!(shown[0], first);
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn a_download_ends_with_the_update_that_waits_for_it() {
+    let dev = Dev::start(&["--agents", "1"]).await;
+    let silent = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let mut app = sleeper("/a", 1);
+    app["upgradeStrategy"] = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
+    deploy(&dev.marathon, &app).await;
+    app["fetch"] = json!([{"uri": format!("http://{}/a", silent.local_addr().expect("bound"))}]);
+    assert_eq!(dev.marathon.put("/v2/apps/a", &app).await.status, 200);
+    // Shorter than the time after which a download gives up by itself.
+    let patience = Duration::from_secs(25);
+    let accepted = timeout(patience, silent.accept()).await.expect("the agent asks");
+    let (mut download, _) = accepted.expect("a connection");
+    assert_eq!(dev.marathon.delete("/v2/apps/a?force=true").await.status, 200);
+    let ended = timeout(patience, download.read_to_end(&mut Vec::new())).await;
+    assert!(ended.is_ok(), "the download goes on");
     dev.stop().await;
 }

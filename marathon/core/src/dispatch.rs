@@ -103,6 +103,8 @@ impl Core for Marathon {
         self.match_offers(now, out);
         self.admit_surveys();
         self.settle(now, out);
+        self.reconciler.fetches.withdraw(out);
+        self.reconciler.pulls_ahead.withdraw(now.mono, out);
         self.report_readiness(out);
         self.send_kills(now, out);
         self.answer_evictions(out);

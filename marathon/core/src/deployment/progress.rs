@@ -108,6 +108,7 @@ impl Marathon {
             None => {
                 self.review_evictions_of_removed(app);
                 self.forget_order(app);
+                self.reconciler.end_fetches(app);
                 if !is_locked {
                     self.clean_up(now, app, out);
                 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_namespaces::Rules;
+use meros_proto::extension::call::Message;
 use meros_proto::extension::fetched::Outcome;
 use meros_proto::extension::{Fetch, Fetched};
 use meros_proto::ids::AgentId;
@@ -18,8 +19,9 @@ use meros_proto::wire::{self, Encoding};
 use meros_task::{Container, Engine};
 
 use crate::apps::RunSpec;
+use crate::output::{Call, Effect};
 use crate::path_id::PathId;
-use crate::state::Marathon;
+use crate::state::{Marathon, Out};
 use crate::version::Version;
 
 /// An answer may get lost with a connection. An agent ignores a request that it still works on.
@@ -37,11 +39,15 @@ pub(crate) struct Fetches {
     /// Whether the master passes requests on.
     is_supported: bool,
     apps: BTreeMap<PathId, OfApp>,
+    /// For the open requests of updates that have just ended.
+    withdrawals: Vec<Fetch>,
 }
 
 #[derive(Debug)]
 struct OfApp {
     revision: Version,
+    /// The master lets only requests pass whose user may run tasks.
+    user: String,
     /// One for each container that has something to fetch.
     request_ids: BTreeSet<String>,
     agents: BTreeMap<AgentId, OnAgent>,
@@ -207,7 +213,15 @@ impl Fetches {
 
     /// The app's update has ended, or another has taken its place.
     pub(crate) fn forget(&mut self, app: &PathId) {
-        self.apps.remove(app);
+        let Some(OfApp { agents, user, .. }) = self.apps.remove(app) else { return };
+        for (agent, state) in agents {
+            self.withdrawals.extend(state.open.into_iter().map(|it| withdrawal(it, &agent, &user)));
+        }
+    }
+
+    /// Stops the fetches of forgotten updates.
+    pub(crate) fn withdraw(&mut self, out: &mut Out) {
+        self.withdrawals.drain(..).for_each(|it| send(it, out));
     }
 }
 
@@ -215,6 +229,7 @@ impl OfApp {
     fn new(target: &RunSpec) -> Self {
         Self {
             revision: target.revision(),
+            user: target.user.clone().unwrap_or_default(),
             request_ids: requests(target, None).map(|request| request.request_id).collect(),
             agents: BTreeMap::new(),
             waiting: 0,
@@ -222,6 +237,15 @@ impl OfApp {
             failing_until: None,
         }
     }
+}
+
+pub(super) fn send(request: Fetch, out: &mut Out) {
+    out.effect(Effect::Call(Call::Extension(Message::Fetch(request))));
+}
+
+/// A request that names nothing to fetch ends the one with its id. An agent of release 0.3.0 goes on.
+pub(super) fn withdrawal(request_id: String, agent: &AgentId, user: &str) -> Fetch {
+    Fetch { request_id, agent_id: agent.to_string(), user: user.to_owned(), ..Fetch::default() }
 }
 
 /// An agent of release 0.3.0 would fetch without confinement.

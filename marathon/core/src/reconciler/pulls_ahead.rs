@@ -1,21 +1,19 @@
 //! Has all agents of an app pull an update's images while its first instances start, so later waves don't wait.
 //!
 //! No update waits for these pulls, or fails by them: that is left to [`super::fetches`]. An agent gets one at a time
-//! for each role, so they leave room for those requests. Nothing is stored.
+//! for each role, so they leave room for those requests. A pull ends with its update. Nothing is stored.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use meros_proto::extension::call::Message;
 use meros_proto::extension::fetched::Outcome;
 use meros_proto::extension::{Fetch, Fetched};
 use meros_proto::ids::AgentId;
 use meros_proto::time::{Mono, Now};
 
-use super::fetches::{confines_fetches, image_requests};
+use super::fetches::{confines_fetches, image_requests, send, withdrawal};
 use crate::apps::RunSpec;
 use crate::instances::Condition;
-use crate::output::{Call, Effect};
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
 use crate::version::Version;
@@ -26,11 +24,22 @@ const ANSWER_WAIT: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct PullsAhead {
-    /// The revision that each update goes to, and the agents that have pulled it.
-    updates: BTreeMap<PathId, (Version, BTreeSet<AgentId>)>,
-    /// By agent and role.
-    lanes: BTreeMap<(AgentId, String), Lane>,
+    updates: BTreeMap<PathId, Update>,
+    lanes: BTreeMap<LaneKey, Lane>,
+    /// Their first pull may belong to an update that has just ended.
+    abandoned: Vec<LaneKey>,
     requests: u64,
+}
+
+/// An agent and a role.
+type LaneKey = (AgentId, String);
+
+#[derive(Debug)]
+struct Update {
+    revision: Version,
+    lanes: BTreeSet<LaneKey>,
+    /// The agents that have pulled the revision.
+    agents: BTreeSet<AgentId>,
 }
 
 #[derive(Debug)]
@@ -50,12 +59,24 @@ struct Pull {
 impl PullsAhead {
     /// The agents that have pulled the images of `target` for its update.
     pub(crate) fn agents(&self, target: &RunSpec) -> Option<&BTreeSet<AgentId>> {
-        self.updates.get(&target.id).filter(|it| it.0 == target.revision()).map(|it| &it.1)
+        let update = self.updates.get(&target.id)?;
+        (update.revision == target.revision()).then_some(&update.agents)
     }
 
     /// The app's update has ended, or another has taken its place.
     pub(crate) fn forget(&mut self, app: &PathId) {
-        self.updates.remove(app);
+        self.abandoned.extend(self.updates.remove(app).into_iter().flat_map(|it| it.lanes));
+    }
+
+    /// Stops the pulls of forgotten updates, and begins those that have waited for them.
+    pub(crate) fn withdraw(&mut self, now: Mono, out: &mut Out) {
+        for key in std::mem::take(&mut self.abandoned) {
+            let first = self.lanes.get(&key).and_then(|lane| lane.pulls.front());
+            if let Some(Pull { request, .. }) = first.filter(|it| it.is_over(&self.updates)) {
+                send(withdrawal(request.request_id.clone(), &key.0, &request.user), out);
+                self.send_next(now, &key, out);
+            }
+        }
     }
 
     /// Returns whether it answers one of these pulls.
@@ -71,11 +92,11 @@ impl PullsAhead {
             Some((key.clone(), pull))
         });
         let Some((key, pull)) = answered else { return true };
-        if let Some((revision, agents)) = self.updates.get_mut(&pull.app)
-            && *revision == pull.revision
+        if let Some(update) = self.updates.get_mut(&pull.app)
+            && update.revision == pull.revision
             && answer.outcome() == Outcome::Succeeded
         {
-            agents.insert(agent);
+            update.agents.insert(agent);
         }
         self.send_next(now, &key, out);
         true
@@ -93,10 +114,13 @@ impl PullsAhead {
         let (request_id, agent_id) = (format!("{ID_PREFIX}{}", self.requests), agent.to_string());
         let request = Fetch { request_id, agent_id, ..request.clone() };
         let key = (agent.clone(), target.role.clone());
+        if let Some(update) = self.updates.get_mut(&target.id) {
+            update.lanes.insert(key.clone());
+        }
         let lane =
             self.lanes.entry(key.clone()).or_insert(Lane { pulls: VecDeque::new(), sent: now });
         if lane.pulls.is_empty() {
-            send(&request, out);
+            send(request.clone(), out);
         }
         lane.pulls.push_back(Pull { app: target.id.clone(), revision: target.revision(), request });
         if now.since(lane.sent) >= ANSWER_WAIT {
@@ -105,21 +129,25 @@ impl PullsAhead {
     }
 
     /// Ends a lane's first pull, and skips those of updates that are over.
-    fn send_next(&mut self, now: Mono, key: &(AgentId, String), out: &mut Out) {
+    fn send_next(&mut self, now: Mono, key: &LaneKey, out: &mut Out) {
         let Some(lane) = self.lanes.get_mut(key) else { return };
-        let is_over =
-            |it: &Pull| self.updates.get(&it.app).is_none_or(|update| update.0 != it.revision);
         lane.pulls.pop_front();
-        while lane.pulls.front().is_some_and(is_over) {
+        while lane.pulls.front().is_some_and(|it| it.is_over(&self.updates)) {
             lane.pulls.pop_front();
         }
         match lane.pulls.front() {
             Some(next) => {
-                send(&next.request, out);
+                send(next.request.clone(), out);
                 lane.sent = now;
             }
             None => _ = self.lanes.remove(key),
         }
+    }
+}
+
+impl Pull {
+    fn is_over(&self, updates: &BTreeMap<PathId, Update>) -> bool {
+        updates.get(&self.app).is_none_or(|it| it.revision != self.revision)
     }
 }
 
@@ -133,7 +161,9 @@ pub(super) fn begin(marathon: &mut Marathon, now: Now, target: &RunSpec, out: &m
     {
         return;
     }
-    let update = (target.revision(), BTreeSet::new());
+    marathon.reconciler.pulls_ahead.forget(&target.id);
+    let (lanes, agents) = Default::default();
+    let update = Update { revision: target.revision(), lanes, agents };
     marathon.reconciler.pulls_ahead.updates.insert(target.id.clone(), update);
     let confinement = marathon.objects.table().rules(&target.role).filter(|_| is_confined);
     let requests = Vec::from_iter(image_requests(target, confinement.as_ref()));
@@ -150,8 +180,4 @@ pub(super) fn begin(marathon: &mut Marathon, now: Now, target: &RunSpec, out: &m
             marathon.reconciler.pulls_ahead.add(now.mono, target, agent, request, out);
         }
     }
-}
-
-fn send(request: &Fetch, out: &mut Out) {
-    out.effect(Effect::Call(Call::Extension(Message::Fetch(request.clone()))));
 }

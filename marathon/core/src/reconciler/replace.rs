@@ -4,19 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_proto::extension::call::Message;
 use meros_proto::time::Now;
 use meros_service_core::clip;
 
 use super::allowance::Allowance;
 use super::capacity::{Bounds, Situation};
 use super::census::Among;
-use super::fetches::{Readiness, confines_fetches};
+use super::fetches::{self, Readiness, confines_fetches};
 use super::{Outcome, Revisions, pulls_ahead};
 use crate::apps::{Rollout, RunSpec};
 use crate::health::{self, Verdict};
 use crate::instances::{Condition, Instance, InstanceId};
-use crate::output::{Call, Effect};
 use crate::reserves::NOTE_BYTES_MAX;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
@@ -263,9 +261,7 @@ impl Marathon {
         ) {
             Readiness::Ready => true,
             Readiness::Waiting(requests, again) => {
-                for request in requests {
-                    out.effect(Effect::Call(Call::Extension(Message::Fetch(request))));
-                }
+                requests.into_iter().for_each(|it| fetches::send(it, out));
                 self.timers.set(Timer::Fetch(successor.id.clone(), agent), again);
                 false
             }

@@ -78,6 +78,10 @@ impl Reconciler {
     /// An update has ended, or another has taken its place.
     pub(crate) fn end_watch(&mut self, app: &PathId) {
         self.watches.remove(app);
+        self.end_fetches(app);
+    }
+
+    pub(crate) fn end_fetches(&mut self, app: &PathId) {
         self.fetches.forget(app);
         self.pulls_ahead.forget(app);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_marathon_core::apps::{Engine, Rollout, RunSpec};
+use meros_marathon_core::input::RootChange;
 use meros_marathon_core::output::Call;
 use meros_proto::extension::Feature;
 use meros_proto::extension::call::Message;
@@ -11,7 +12,7 @@ use meros_proto::extension::fetched::Outcome;
 use meros_service_core::ExtensionEvent;
 
 use crate::containers::docker;
-use crate::world::{World, app, changed};
+use crate::world::{World, app, changed, id};
 
 const MOMENT: Duration = Duration::from_secs(3);
 
@@ -91,6 +92,27 @@ fn an_agent_pulls_for_one_update_at_a_time() {
     }
     let answered = [(); 4].map(|()| world.answer_fetches(Some(Outcome::Succeeded)));
     assert_eq!(answered, [1, 1, 1, 0]);
+}
+
+#[test]
+fn a_pull_ends_with_its_update_and_the_next_one_begins() {
+    let mut world = world(1, 1);
+    let slow = |name, image| {
+        let mut spec = with_image(name, 2, image);
+        spec.rollout.as_mut().unwrap().delay = Duration::from_secs(600);
+        spec
+    };
+    world.deploy(&[slow("/a", "a:1"), slow("/b", "a:1")]);
+    world.put(slow("/a", "a:2")).unwrap();
+    world.put(slow("/b", "b:2")).unwrap();
+    world.change(RootChange::DeleteApp(id("/a")), true).unwrap();
+    let requests = Vec::from_iter(world.calls.iter().filter_map(|call| match call {
+        Call::Extension(Message::Fetch(it)) => {
+            Some((&*it.request_id, it.container_info.is_empty()))
+        }
+        _ => None,
+    }));
+    assert_eq!(requests, [("ahead 1", false), ("ahead 1", true), ("ahead 2", false)]);
 }
 
 #[test]
