@@ -160,9 +160,7 @@ impl Store {
     }
 
     async fn pull(self: Arc<Self>, request: PullRequest) -> io::Result<Arc<Image>> {
-        let disk = rustix::fs::statvfs(&self.puller.directory)?;
-        let usable = disk.f_blocks.saturating_sub(disk.f_bfree) + disk.f_bavail;
-        if (disk.f_bavail as f64) < usable as f64 * self.puller.settings.disk_headroom {
+        if self.lacks_headroom()? {
             self.prune_unless_pulling(&request.name).await?;
         }
         let pulling = Arc::clone(&self.pruning).read_owned().await;
@@ -174,11 +172,20 @@ impl Store {
             }
             pulled => pulled?,
         };
+        if self.lacks_headroom()? {
+            self.puller.settings.peers.clear();
+        }
         spawn_blocking(move || {
             let _pulling = pulling;
             self.add(&request, image, &config)
         })
         .await?
+    }
+
+    fn lacks_headroom(&self) -> io::Result<bool> {
+        let disk = rustix::fs::statvfs(&self.puller.directory)?;
+        let usable = disk.f_blocks.saturating_sub(disk.f_bfree) + disk.f_bavail;
+        Ok((disk.f_bavail as f64) < usable as f64 * self.puller.settings.disk_headroom)
     }
 
     fn add(&self, request: &PullRequest, image: Image, config: &[u8]) -> io::Result<Arc<Image>> {

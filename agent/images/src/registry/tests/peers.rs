@@ -47,6 +47,10 @@ impl Tracker for Link {
 
 impl Chain {
     async fn agent(&self, manner: Manner) -> (TestStore, Peers) {
+        self.agent_with_headroom(manner, 0.0).await
+    }
+
+    async fn agent_with_headroom(&self, manner: Manner, headroom: f64) -> (TestStore, Peers) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let link = Link(self.clone(), listener.local_addr().unwrap().to_string());
         let client = RoleClient::new(tokio::sync::watch::channel(None).1);
@@ -57,7 +61,7 @@ impl Chain {
                 tokio::spawn(answer(stream, own.clone(), manner));
             }
         });
-        (store(|settings| settings.peers = peers.clone()), peers)
+        (store(|it| (it.peers, it.disk_headroom) = (peers.clone(), headroom)), peers)
     }
 }
 
@@ -131,6 +135,18 @@ async fn pruning_frees_what_was_kept_for_peers() {
     let name = format!("{}/a", front.host);
     assert_eq!(pull(&first, &name).await, "one");
     first.store.prune(Vec::new()).await.unwrap();
+    assert_eq!((pull(&second, &name).await.as_str(), received(&peers)), ("one", 0));
+}
+
+#[tokio::test]
+async fn an_agent_that_is_short_of_disk_keeps_nothing_for_others() {
+    let Some(registry) = Registry::start() else { return };
+    registry.push("a", "one", &[]);
+    let (front, chain) = (registry.front(Call::forward), Chain::default());
+    let (first, _) = chain.agent_with_headroom(Manner::Honest, 1.0).await;
+    let (second, peers) = chain.agent(Manner::Honest).await;
+    let name = format!("{}/a", front.host);
+    assert_eq!(pull(&first, &name).await, "one");
     assert_eq!((pull(&second, &name).await.as_str(), received(&peers)), ("one", 0));
 }
 
