@@ -34,7 +34,8 @@ pub(super) struct Trees {
 struct Tree {
     /// The parent of a place is the place with half its number. `None`: its agent has failed another one.
     places: Vec<Option<Holder>>,
-    by_agent: HashMap<AgentId, usize>,
+    /// Each agent's place and ticket. It has another ticket after a restart, and then gets a new place.
+    by_agent: HashMap<AgentId, (usize, String)>,
 }
 
 impl Trees {
@@ -54,13 +55,19 @@ impl Trees {
             self.ages.push_back((now, key.to_owned()));
             Tree::default()
         });
-        for place in avoided.iter().filter_map(|it| tree.by_agent.get(it)) {
+        for (place, _) in avoided.iter().filter_map(|it| tree.by_agent.get(it)) {
             tree.places[*place] = None;
         }
-        let own = *tree.by_agent.entry(holder.agent.clone()).or_insert_with(|| {
+        if let Some((place, ticket)) = tree.by_agent.get(&holder.agent)
+            && *ticket != holder.ticket
+        {
+            tree.places[*place] = None;
+            tree.by_agent.remove(&holder.agent);
+        }
+        let (own, _) = *tree.by_agent.entry(holder.agent.clone()).or_insert_with(|| {
             self.members += 1;
             tree.places.push(None);
-            tree.places.len() - 1
+            (tree.places.len() - 1, holder.ticket.clone())
         });
         tree.places[own] = Some(holder.clone());
         let parent = |place: &usize| (*place > 0).then_some(place / 2);
@@ -112,6 +119,15 @@ mod tests {
         assert_eq!(join(&mut trees, 1, &[0]), None);
         assert_eq!(join(&mut trees, 2, &[]), Some(1));
         assert_eq!(join(&mut trees, 4, &[]), Some(2), "it has asked again, so it is back");
+    }
+
+    #[test]
+    fn the_first_agent_gets_the_layer_from_another_after_its_restart() {
+        let mut trees = Trees::default();
+        (0..3).for_each(|number| _ = join(&mut trees, number, &[]));
+        let restarted = Holder { ticket: "new".to_owned(), ..holder(0) };
+        assert_eq!(trees.join(Mono::default(), "layer", &restarted, &[]), Some(holder(1)));
+        assert_eq!(join(&mut trees, 1, &[]), None, "they don't wait for each other");
     }
 
     #[test]
