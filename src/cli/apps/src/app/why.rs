@@ -25,6 +25,9 @@ use meros_draft::json::{items, text};
 use serde_json::{Value, json};
 
 const AGENTS_NAMED_MAX: usize = 5;
+/// For members of namespaces, and for agents that can't be reached.
+const UNSEEN_PULLS: &str =
+    "a task that is starting may wait for its image; its agent doesn't show you the progress";
 
 pub async fn run(cluster: &Cluster, found: Found, format: Format) -> Result<(), Failure> {
     let marathon = Api::marathon(&cluster.marathon);
@@ -111,7 +114,7 @@ async fn explain(
         "routeNotes": status.route_notes,
             "givenUp": given_up(app),
             "absentAgents": absent,
-            "pulls": pulls,
+            "pulls": pulls.unwrap_or_default(),
             "lastLines": last_lines,
         }));
         return Ok(());
@@ -143,6 +146,7 @@ async fn explain(
         && state.is_as_requested()
         && state.is_current(failure)
         && failure["timestamp"].as_str() >= status.last_restart["at"].as_str();
+    let pulls = pulls.unwrap_or_else(|| vec![UNSEEN_PULLS.to_owned()]);
     let reasons =
         reasons.chain(pulls).chain(restarts).chain(is_cause.then(|| state.last_failure()));
     let reasons = reasons.chain(usage_problems).chain(route_problems);

@@ -82,12 +82,12 @@ impl Pulls {
         }
     }
 
-    /// A line for each pull of `images` that these agents have under way.
+    /// A line for each pull of `images` that these agents have under way. `None`: none of those asked has told.
     pub async fn current(
         master: &str,
         agents: BTreeSet<&str>,
         images: &BTreeSet<&str>,
-    ) -> Vec<String> {
+    ) -> Option<Vec<String>> {
         let images = &Vec::from_iter(images.iter().copied()).join(",");
         let first_event = async |agent: &str| {
             let (host, mut events) =
@@ -97,6 +97,9 @@ impl Pulls {
         let asked = agents.into_iter().take(if images.is_empty() { 0 } else { AGENTS_MAX });
         let answers =
             join_all(asked.map(|it| tokio::time::timeout(QUIET_MAX, first_event(it)))).await;
+        if !answers.is_empty() && !answers.iter().any(|it| matches!(it, Ok(Some(_)))) {
+            return None;
+        }
         let mut lines = Vec::new();
         for (host, event) in answers.into_iter().flatten().flatten() {
             lines.extend(event.pulls.iter().map(|pull| {
@@ -105,7 +108,7 @@ impl Pulls {
                 format!("pulling {} on {host}: {progress}", pull.image.as_str())
             }));
         }
-        lines
+        Some(lines)
     }
 
     fn line(&mut self, host: &str, pull: &Pull, now: Instant) -> Option<String> {
