@@ -48,6 +48,8 @@ const MARATHON_PORT: u16 = 8080;
 /// Exists after `meros init` or `join`.
 const CLUSTER_SETTINGS: &str = "/etc/meros/cluster";
 const NO_CONTEXT_HINT: &str = "this host is in a cluster, but you have no context for it: `sudo meros init` on a server stores one";
+const TLS_HINT: &str =
+    "sign in with `meros login HOST`, or give https://HOST:5050 in --master or MEROS_MASTER";
 
 /// For a body, after its headers. A backup may have gigabytes.
 const BODY_TIMEOUT: Duration = Duration::from_secs(600);
@@ -473,6 +475,9 @@ impl Api {
             }
             StatusCode::BAD_REQUEST if code == Some(ErrorCode::TlsRequired) && self.lacks_context() && self.is_local() => {
                 Err(self.rejected(&answer).hint(NO_CONTEXT_HINT))
+            }
+            StatusCode::BAD_REQUEST if code == Some(ErrorCode::TlsRequired) => {
+                Err(self.rejected(&answer).hint(TLS_HINT))
             }
             _ if code == Some(ErrorCode::LeaderSilent) && !request.method.is_safe() => {
                 Err(self.rejected(&answer).hint("the change may have taken effect: check that before you repeat it"))
