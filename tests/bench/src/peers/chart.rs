@@ -47,7 +47,7 @@ fn panel(row: &Row, columns: &[Column]) -> Vec<String> {
         let (top, end) = (y - 11, NAME_WIDTH + length + 5.0);
         let colour = match column.system {
             System::Meros => "#1d5fc4",
-            System::MerosDocker => "#86b1ee",
+            System::MerosInit | System::MerosDocker => "#86b1ee",
             System::Nomad | System::Swarm | System::Kubernetes => "#9aa0a8",
         };
         parts.push(format!(

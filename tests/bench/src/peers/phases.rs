@@ -37,7 +37,9 @@ struct Trial<C> {
 /// Returns a cell for each of [`Phase::titles`].
 pub(super) async fn run(setup: &Setup, flags: &Flags) -> anyhow::Result<Vec<Cell>> {
     match setup.system {
-        System::Meros | System::MerosDocker => run_on::<Meros>(setup, flags).await,
+        System::Meros | System::MerosInit | System::MerosDocker => {
+            run_on::<Meros>(setup, flags).await
+        }
         System::Nomad => run_on::<Nomad>(setup, flags).await,
         System::Swarm => run_on::<Swarm>(setup, flags).await,
         System::Kubernetes => run_on::<Kubernetes>(setup, flags).await,
@@ -95,9 +97,9 @@ impl<C: Orchestrator> Trial<C> {
         let before = processes::cpu_time();
         sleep(time).await;
         let share = processes::cpu_time().saturating_sub(before).div_duration_f64(time);
-        let cells = vec![Cell::Measured(processes::memory_mb()), Cell::Measured(share * 100.0)];
+        let figures = [processes::memory_mb(), processes::unreclaimable_mb(), share * 100.0];
         self.confirm(app).await?;
-        Ok(cells)
+        Ok(figures.map(Cell::Measured).into())
     }
 
     async fn submit(&mut self, rest: Duration) -> anyhow::Result<Cell> {

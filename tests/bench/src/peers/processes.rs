@@ -23,7 +23,16 @@ pub(super) fn own_networks(pids: &[u32]) -> usize {
 
 /// The system's proportional set size, in which a shared page counts once.
 pub(super) fn memory_mb() -> f64 {
-    let kib = |pid| field(pid, "smaps_rollup", "Pss:")?.strip_suffix(" kB")?.parse::<f64>().ok();
+    sum_mb("Pss:")
+}
+
+/// The part of it that a host without swap can't take back. The rest is mostly pages of the programs.
+pub(super) fn unreclaimable_mb() -> f64 {
+    memory_mb() - sum_mb("Pss_File:")
+}
+
+fn sum_mb(name: &str) -> f64 {
+    let kib = |pid| field(pid, "smaps_rollup", name)?.strip_suffix(" kB")?.parse::<f64>().ok();
     of_system().filter_map(kib).sum::<f64>() * 1024.0 / 1e6
 }
 

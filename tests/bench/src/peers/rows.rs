@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::flags::Sizes;
 use crate::report::number;
 
-/// One or two rows that are measured on the same new cluster.
+/// The rows that are measured on the same new cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub(super) enum Phase {
     Start,
@@ -51,6 +51,7 @@ impl Phase {
             Self::Start => vec!["new cluster to first running task, s".into()],
             Self::Idle => vec![
                 "idle with one task: memory (PSS), MB".into(),
+                "of that, not backed by files, MB".into(),
                 "idle with one task: % of a core".into(),
             ],
             Self::Submit => vec![

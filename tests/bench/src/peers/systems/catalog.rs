@@ -14,6 +14,7 @@ use crate::peers::rows::Phase;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub(in crate::peers) enum System {
     Meros,
+    MerosInit,
     MerosDocker,
     Nomad,
     Swarm,
@@ -45,6 +46,7 @@ impl System {
     pub(in crate::peers) fn name(self) -> &'static str {
         match self {
             Self::Meros => "Meros",
+            Self::MerosInit => "Meros by init",
             Self::MerosDocker => "Meros on Docker",
             Self::Nomad => "Nomad",
             Self::Swarm => "Swarm",
@@ -55,6 +57,7 @@ impl System {
     pub(in crate::peers) fn can_run(self, phase: Phase) -> bool {
         match self {
             Self::Meros | Self::Nomad => true,
+            Self::MerosInit => phase == Phase::Idle,
             Self::MerosDocker | Self::Swarm => phase != Phase::Simulated,
             Self::Kubernetes => {
                 matches!(phase, Phase::Start | Phase::Idle | Phase::Submit | Phase::Simulated)
@@ -66,7 +69,7 @@ impl System {
     pub(in crate::peers) fn title(self, meros: &Path) -> anyhow::Result<String> {
         self.find_programs(meros)?;
         let versions = match self {
-            Self::Meros => version(meros)?,
+            Self::Meros | Self::MerosInit => version(meros)?,
             Self::MerosDocker | Self::Swarm => version("dockerd")?,
             Self::Nomad => version("nomad")?,
             Self::Kubernetes => {
@@ -86,7 +89,7 @@ impl System {
 
     fn find_programs(self, meros: &Path) -> anyhow::Result<Vec<PathBuf>> {
         let (mut found, packages) = match self {
-            Self::Meros => (vec![meros.to_owned()], vec![]),
+            Self::Meros | Self::MerosInit => (vec![meros.to_owned()], vec![]),
             Self::MerosDocker => (vec![meros.to_owned()], vec![DOCKER]),
             Self::Nomad => (vec![], vec![NOMAD, DOCKER]),
             Self::Swarm => (vec![], vec![DOCKER]),

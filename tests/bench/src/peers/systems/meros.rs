@@ -1,4 +1,4 @@
-//! Meros: a master, Marathon, the batch framework, and an agent with its own runtime or Docker.
+//! Meros: a master, Marathon, the batch framework, and an agent with its own runtime or Docker. Or what `meros init` starts.
 
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::catalog::System;
 use super::docker::Docker;
 use super::orchestrator::{Orchestrator, items, local_api, spawn, until};
+use crate::namespace::shell;
 use crate::peers::isolation::Setup;
 use crate::peers::progress::{self, FIFO_DIR, Progress};
 use crate::peers::work::{
@@ -15,14 +16,17 @@ use crate::requests::Caller;
 use crate::role::Role;
 
 const METRICS: &str = "/metrics/snapshot";
+/// Of a range for documentation.
+const INIT_ADDRESS: &str = "198.51.100.1";
 const INSTANCE_CPUS: f64 = INSTANCE_MILLICPUS as f64 / 1e3;
 
 /// The processes end in this order.
 pub(in crate::peers) struct Meros {
-    _frameworks: [Role; 2],
+    _frameworks: Vec<Role>,
     agent: Option<Role>,
     docker: Option<Docker>,
-    _master: Role,
+    /// The master, or `meros init` with all roles.
+    _server: Role,
     marathon: Caller,
     batch: Caller,
     is_simulated: bool,
@@ -30,9 +34,13 @@ pub(in crate::peers) struct Meros {
 
 impl Orchestrator for Meros {
     async fn start(setup: &Setup) -> anyhow::Result<Self> {
+        if setup.system == System::MerosInit {
+            return Self::init(setup).await;
+        }
         let master = spawn(&setup.binary, "master --ip=127.0.0.1 --work-dir=master")?;
         until(&local_api(5050), METRICS, |it| it["master/elected"] == 1.0).await?;
-        let frameworks = [start_role(setup, "marathon", &[])?, start_role(setup, "batch", &[])?];
+        let frameworks =
+            vec![start_role(setup, "marathon", &[])?, start_role(setup, "batch", &[])?];
         let (marathon, batch) = (local_api(8080), local_api(4400));
         marathon.until("/v2/deployments", "[]").await?;
         batch.until("/v1/batch/jobs", "{").await?;
@@ -40,7 +48,7 @@ impl Orchestrator for Meros {
             _frameworks: frameworks,
             agent: None,
             docker: None,
-            _master: master,
+            _server: master,
             marathon,
             batch,
             is_simulated: false,
@@ -48,8 +56,10 @@ impl Orchestrator for Meros {
     }
 
     async fn add_real_node(&mut self, setup: &Setup) -> anyhow::Result<()> {
-        if setup.system == System::MerosDocker {
-            self.docker = Some(Docker::start(setup).await?);
+        match setup.system {
+            System::MerosInit => return Ok(()),
+            System::MerosDocker => self.docker = Some(Docker::start(setup).await?),
+            _ => {}
         }
         let resources = format!("--resources=cpus:{REAL_NODE_CPUS};mem:{NODE_MIB}");
         let images = format!("--docker-registry={}", setup.dir.display());
@@ -101,6 +111,40 @@ impl Orchestrator for Meros {
 }
 
 impl Meros {
+    /// With TLS, users, a gateway and networks. What it writes to /etc and /var/lib stays in the phase's folder.
+    async fn init(setup: &Setup) -> anyhow::Result<Self> {
+        shell(&format!(
+            "mkdir etc work lib; mount --bind lib /var/lib
+            mount -t overlay -o lowerdir=/etc,upperdir=etc,workdir=work etc /etc
+            ip link add lan up type bridge; ip address add {INIT_ADDRESS}/24 dev lan"
+        ))?;
+        let images = format!("--agent-flag=docker-registry={}", setup.dir.display());
+        let arguments = [
+            "init",
+            "--foreground",
+            "--advertise",
+            INIT_ADDRESS,
+            "--plain-address=127.0.0.1:5080",
+            "--agent-flag=recovery-timeout=1secs",
+            &images,
+        ];
+        let server = Role::start(&setup.binary, &arguments)?.stopped_in_order();
+        let create =
+            format!("'{}' token create bench --policy cluster-admin", setup.binary.display());
+        let token = shell(&format!("timeout 60 sh -c \"until {create}; do sleep 0.05; done\""))?;
+        let api = Caller::new("http://127.0.0.1:5080".to_owned(), Some(format!("Bearer {token}")));
+        api.until("/v2/deployments", "[]").await?;
+        Ok(Self {
+            _frameworks: Vec::new(),
+            agent: None,
+            docker: None,
+            _server: server,
+            marathon: api.clone(),
+            batch: api,
+            is_simulated: false,
+        })
+    }
+
     fn app(&self, work: &Work) -> Value {
         let mut app = json!({
             "cmd": work.script(),
