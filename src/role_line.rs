@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use clap::{ArgMatches, Args as _, Command};
 
 use crate::access::FrameworkLine;
-use crate::{AgentLine, Globals, MasterLine, mesos_flags};
+use crate::{AgentLine, Globals, MasterLine, mesos_flags, setup};
 
 /// A line that starts a role or another verb of this binary.
 pub(crate) struct OwnLine {
@@ -20,10 +20,23 @@ pub(crate) struct OwnLine {
 
 /// `None`: the words start no role, have a mistake or ask for help. The whole grammar answers those.
 pub(crate) fn parse(words: &[OsString]) -> Option<OwnLine> {
-    if words.get(1).is_some_and(|word| !word.as_encoded_bytes().starts_with(b"-")) {
+    let verb = words.first()?.to_str()?;
+    let has_noun = words.get(1).is_some_and(|word| !word.as_encoded_bytes().starts_with(b"-"));
+    if has_noun && verb != "join" {
         return None;
     }
-    let role = match words.first()?.to_str()? {
+    let role = command(verb)?;
+    let grammar = Globals::augment_args(Command::new("meros")).subcommand(role);
+    let variable = |name: &str| std::env::var(name).ok();
+    let line = mesos_flags::translate(&grammar, words.to_vec(), variable).ok()?;
+    let parser = grammar.clone().no_binary_name(true);
+    let matches = parser.try_get_matches_from(line.arguments).ok()?;
+    Some(OwnLine { grammar, matches, notes: line.notes })
+}
+
+/// The flags of a role. With `--foreground`, `init` and `join` live as long as one.
+pub(crate) fn command(verb: &str) -> Option<Command> {
+    Some(match verb {
         "master" => MasterLine::augment_args(Command::new("master")),
         "agent" => AgentLine::augment_args(Command::new("agent")),
         "marathon" => {
@@ -31,14 +44,10 @@ pub(crate) fn parse(words: &[OsString]) -> Option<OwnLine> {
         }
         "batch" => FrameworkLine::<meros_batch::Flags>::augment_args(Command::new("batch")),
         "gateway" => meros_gateway::Flags::augment_args(Command::new("gateway")),
+        "init" => setup::Init::augment_args(Command::new("init")),
+        "join" => setup::Join::augment_args(Command::new("join")),
         _ => return None,
-    };
-    let grammar = Globals::augment_args(Command::new("meros")).subcommand(role);
-    let variable = |name: &str| std::env::var(name).ok();
-    let line = mesos_flags::translate(&grammar, words.to_vec(), variable).ok()?;
-    let parser = grammar.clone().no_binary_name(true);
-    let matches = parser.try_get_matches_from(line.arguments).ok()?;
-    Some(OwnLine { grammar, matches, notes: line.notes })
+    })
 }
 
 #[cfg(test)]
@@ -61,6 +70,7 @@ mod tests {
             "marathon --master a",
             "batch --master a",
             "gateway --master a",
+            "init --foreground --agent-flag port=1",
         ] {
             let alone = Cli::from_arg_matches(&parse(&words(line)).expect(line).matches);
             let whole = Cli::parse_from(words(&format!("meros {line}")));

@@ -376,8 +376,7 @@ fn given(options: &Options, role: Role) -> Result<Vec<(String, String)>, Failure
 fn variable(role: Role, flag: &str) -> Result<(String, String), String> {
     let (name, value) = flag.split_once('=').unwrap_or((flag, "true"));
     let name = name.trim_start_matches('-').replace('_', "-");
-    let mut meros = crate::command();
-    let command = meros.find_subcommand_mut(role.name()).expect("each role is a command");
+    let mut command = crate::role_line::command(role.name()).expect("each role is a command");
     command.build();
     let has_name = |it: &&Arg| {
         it.get_long()
