@@ -50,6 +50,15 @@ impl Selection {
         selection
     }
 
+    /// Also leaves out what a user's own ignore file names. The repository's files override it.
+    #[must_use]
+    pub fn ignoring(mut self, file: Option<&Path>) -> Self {
+        if let Some(file) = file {
+            self.read_patterns(file, "");
+        }
+        self
+    }
+
     /// Keeps these files, which Git has in spite of a pattern, and the folders above them.
     #[must_use]
     pub fn tracking(mut self, files: impl Iterator<Item = PathBuf>) -> Self {
@@ -258,6 +267,15 @@ mod tests {
         fs::create_dir_all(top.path().join(".git/info")).unwrap();
         fs::write(top.path().join(".git/info/exclude"), "db\n").unwrap();
         assert_eq!(files(Selection::of_git(top.path()), top.path()), "main.py src/b.log");
+    }
+
+    #[test]
+    fn a_repository_overrides_the_ignore_file_of_a_user() {
+        let (top, own) = (tree(), tempfile::NamedTempFile::new().unwrap());
+        fs::write(&own, "*.log\ndata/\n.gitignore\n").unwrap();
+        fs::write(top.path().join(".gitignore"), "!a.log\n").unwrap();
+        let selection = Selection::of_git(top.path()).ignoring(Some(own.path()));
+        assert_eq!(files(selection, top.path()), "a.log main.py");
     }
 
     #[test]
