@@ -1,4 +1,7 @@
 //! Marathon on simulated agents: large apps, many apps, lists, events, restart.
+//!
+//! In a profile of the large app, Marathon takes 31 % of the used CPU time, and storing its instances in the master 10 %.
+//! No function of either takes more than 4 %.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -1,6 +1,9 @@
 //! Benchmark of the launch latency: from sending ACCEPT until the framework receives TASK_RUNNING,
 //! one task at a time on an idle cluster, compared with the bare system calls and messages on this
 //! path.
+//!
+//! A trace of the system calls shows what the bare path lacks: a sandbox with four folders, two links, two named pipes
+//! and two files, and the exchange of TASK_STARTING and its acknowledgement, which competes with the start for a core.
 
 use std::time::Duration;
 
@@ -57,7 +60,7 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
         limit: limit.clone(),
         must: Must::RatioAtMost(ratio),
     };
-    report.add(figure("accept_to_running_p50", p50, 2.0));
+    report.add(figure("accept_to_running_p50", p50, 1.6));
     report.add(figure("accept_to_running_p99", p99, 8.0));
     report.note("limit: p50 of a bare start in cgroups, 8 one-way messages, 2 synced writes");
     Ok(())

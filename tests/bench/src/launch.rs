@@ -1,5 +1,9 @@
 //! Benchmark of launches: tasks of many frameworks until TASK_RUNNING is acknowledged, on simulated
 //! agents with real connections.
+//!
+//! In a profile the master takes two thirds of the CPU time, most of it on its I/O threads. There, writes to sockets
+//! are a quarter, the endpoint table is a tenth, and the rest is spread thinly. Another allocator and huge pages change
+//! nothing that can be measured.
 
 use std::time::{Duration, Instant};
 

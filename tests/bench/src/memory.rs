@@ -1,5 +1,8 @@
 //! Benchmark of memory: the master's state of agents and tasks, its connections, an idle agent, and
 //! a launcher.
+//!
+//! The master's includes what the JSON lacks: the endpoint table, the history of usage, and buffers of connections that
+//! have grown with use.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -2,6 +2,9 @@
 //!
 //! Two equal clusters with `--access cluster` run side by side, and one of them is filled. Each request goes to
 //! both in turns, with TLS and a member's token.
+//!
+//! Creating a namespace looks at all tasks and roles for something that it would take over. One with a quota recomputes
+//! all quotas, and one with ports is compared with all others.
 
 use std::time::Instant;
 

@@ -1,5 +1,7 @@
 //! Benchmark of short tasks end to end without isolation, compared with bare starts of the same
 //! program.
+//!
+//! Tasks wait for ext4, since each has a sandbox, links and two named pipes. `--work-dir /dev/shm` shows how much.
 
 use std::time::Duration;
 

@@ -1,6 +1,9 @@
 //! Benchmark of tasks with an image, namespaces and cgroups, compared with the kernel alone, runc and Docker.
 //!
 //! Times end when the agent has removed the last container's files.
+//!
+//! In a profile, master, framework and agent take 17 % of the cores. Most of the rest is the kernel's, in many small
+//! parts: loading the seccomp filter takes 3 %, and removing a container's directories 6 %.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

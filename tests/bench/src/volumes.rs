@@ -1,6 +1,8 @@
 //! Moves of a named volume between two agents of a secured cluster, and what a volume adds to a start.
 //!
 //! The tasks write the times of their starts and ends, so no figure depends on how often an API is asked.
+//!
+//! A start needs one commit of the masters for its claim. A new volume needs a second one, and seven syncs on the agent.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! The rate at which one agent runs short containers in a network, and on its bridge.
+//!
+//! Unlike a start on the bridge, one in a network waits for the leader and for an `nft` process, which simultaneous
+//! starts share.
 
 use std::time::Duration;
 

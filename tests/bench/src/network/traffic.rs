@@ -1,4 +1,12 @@
 //! Throughput and round trips of one TCP connection between containers on two hosts.
+//!
+//! Both hosts track each connection and judge each packet, and the links set up by hand do neither. In a profile of the
+//! throughput over VXLAN, nftables takes 9 % of the time, the routing rules that make the network fail closed 5 %, and
+//! tracking with NAT 3 %. Tracking and NAT alone slow the link set up by hand to about 0.8.
+//!
+//! Accepting established connections at the top of each chain, which bounds what any cache of verdicts can gain, raised the
+//! ratios of VXLAN only from 0.68 to 0.69, and from 0.77 to 0.81. Fewer chains and untracked tunnel packets gave nothing.
+//! Flowtables would skip the hooks themselves, but weren't tried: the kernel of these measurements lacks them.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -1,6 +1,9 @@
 //! A cold start with a real image, compared with `tar` and with other programs' pulls.
 //!
 //! Each run has an agent with an empty store. All files come from the page cache, and the registry is on loopback.
+//!
+//! Unlike `tar`, a pull computes two digests and shares the cores with the registry. Faster decompression makes up for that
+//! with gzip, but not with zstd, for which both use the same library. Without instructions for SHA-256 the digests cost more.
 
 mod hosts;
 mod images;

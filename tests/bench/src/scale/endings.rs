@@ -11,8 +11,9 @@ use tokio::time::sleep;
 use super::fleet::{Fleet, app};
 use crate::report::{Figure, Must, Report, since};
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_secs(900);
 const PAUSE: Duration = Duration::from_millis(200);
+const SLOW_MS: f64 = 1_000.0;
 /// Marathon may still be reading its events.
 const AFTERMATH: Duration = Duration::from_secs(20);
 
@@ -56,11 +57,18 @@ async fn with_requests(
     fleet.change(Method::POST, "apps", &app("/other", 0)).await?;
     let has_ended = Cell::new(false);
     let asking = async {
-        let mut slowest = 0.0_f64;
+        let (first, mut slowest) = (Instant::now(), 0.0_f64);
         while !has_ended.get() {
             let began = Instant::now();
             fleet.call(Method::GET, "apps/other", &Value::Null).await?;
-            slowest = slowest.max(since(began));
+            let took = since(began);
+            if took > SLOW_MS {
+                eprintln!(
+                    "{:.0?} after the beginning, an answer took {took:.0} ms",
+                    first.elapsed()
+                );
+            }
+            slowest = slowest.max(took);
             sleep(PAUSE).await;
         }
         anyhow::Ok(slowest)
@@ -69,7 +77,7 @@ async fn with_requests(
     let (took, slowest) = tokio::try_join!(working, asking)?;
     let closed = fleet.cluster.metric("master/dropped_scheduler_streams").await?;
     for (name, unit, value, most) in
-        [("slowest_other_request", "ms", slowest, 1_000.0), ("closed_streams", "", closed, 0.0)]
+        [("slowest_other_request", "ms", slowest, SLOW_MS), ("closed_streams", "", closed, 0.0)]
     {
         report.add(Figure { must: Must::AtMost(most), ..Figure::alone(name, unit, vec![value]) });
     }

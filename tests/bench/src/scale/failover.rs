@@ -77,7 +77,8 @@ async fn kill_leader(fleet: &mut Fleet, report: &mut Report) -> anyhow::Result<(
         ensure!(began.elapsed() < PATIENCE, "not all tasks came back");
         sleep(AGAIN).await;
     }
-    report.add(Figure::alone("kill_to_all_tasks", "s", vec![began.elapsed().as_secs_f64()]));
+    let known = Figure::alone("kill_to_all_tasks", "s", vec![began.elapsed().as_secs_f64()]);
+    report.add(Figure { must: Must::AtMost(30.0), ..known });
     secured::admin(&fleet.cluster).until("/v2/deployments", "[]").await?;
     fleet.change(Method::POST, "apps", &app("/all/after", 1)).await?;
     report.add(Figure::alone("kill_to_next_app", "s", vec![began.elapsed().as_secs_f64()]));

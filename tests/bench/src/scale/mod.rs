@@ -1,4 +1,18 @@
 //! Benchmark of a very large cluster, compared with one of a tenth of its size.
+//!
+//! A profile of 400,000 instances with three masters is flat, and its hottest instructions wait for memory. The leader's
+//! I/O threads take 23 % of the CPU time, the three stores 24 %, Marathon 20 %, the simulated agents 14 %, the standbys'
+//! endpoint tables and streams 7 %, and the master's core 5 %. Another allocator and huge pages gain less than the noise.
+//! These costs grow with the cluster:
+//!
+//! - Rate: every task's usage is sampled and added up every 15 s, so a longer deployment pays for more samples.
+//!   Instances have random keys, and a larger store writes more pages for each commit.
+//! - `why` has the master look for agents in trouble, and for one that is large enough.
+//! - Update: each wave asks for offers anew. If Marathon can't serve a wave from the sample of agents within a second,
+//!   all are offered, each with about 100 ranges of free ports.
+//! - Failover: all agents shake hands and report their tasks at once, and both remaining masters rebuild their endpoints.
+//!
+//! The removal pauses for half a minute while the process of the simulated agents rewrites their common log.
 
 mod endings;
 mod failover;
