@@ -22,6 +22,7 @@ use meros_runtime::clock::Clock;
 use meros_runtime::revocation;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
+use tracing::info;
 
 const LEASE: Duration = Duration::from_secs(4);
 /// The pause between renewals, unless a request waits for one.
@@ -133,14 +134,21 @@ impl TokenCheck {
             it.table.list(Token::KIND.name, None).for_each(|token| valid.put(token));
             valid
         });
-        let (mut confirmed, mut had_lease) = (self.confirmed.subscribe(), false);
+        let (mut confirmed, mut had_lease, mut holds) = (self.confirmed.subscribe(), false, false);
         loop {
             confirmed.mark_unchanged();
             let (now, lease_left) = (Clock::start().now().wall, self.lease_left());
             valid.expire(now);
             if std::mem::replace(&mut had_lease, lease_left.is_some()) && lease_left.is_none() {
-                revocation::interrupt(any_of(valid.hashes(|_| true)));
-                revocation::interrupt(|header| TaskToken::is_in_header(header, |_| true));
+                info!("the store's leader has confirmed no token for {LEASE:?}: requests wait");
+                revocation::hold(any_of(valid.hashes(|_| true)), WAIT_MAX);
+                revocation::hold(|header| TaskToken::is_in_header(header, |_| true), WAIT_MAX);
+                holds = true;
+            }
+            // First the changes that came with the renewal have to end their requests.
+            if holds && lease_left.is_some() && events.is_empty() {
+                revocation::resume(|_| true);
+                holds = false;
             }
             // The wall clock may be set meanwhile.
             let expiry = valid.next_expiry(now).map_or(Duration::MAX, |it| it.min(LEASE));

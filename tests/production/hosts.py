@@ -16,6 +16,7 @@ import struct
 import subprocess
 import time
 import uuid
+from collections.abc import Iterator
 from pathlib import Path
 
 CLIENT = "10.0.0.100"
@@ -190,6 +191,15 @@ class Host:
                 except OSError:
                     step //= 2
         assert os.statvfs(self.disk).f_bavail == 0
+
+    @contextlib.contextmanager
+    def stalled_disk(self) -> Iterator[None]:
+        """All writes wait meanwhile."""
+        shell(f"fsfreeze --freeze {self.disk}")
+        try:
+            yield
+        finally:
+            shell(f"fsfreeze --unfreeze {self.disk}")
 
     def limit(self, memory_bytes: int, processes: int) -> None:
         """Makes the host smaller than the machine, until it is switched off."""

@@ -6,6 +6,7 @@ busy machine passes. MEROS_KEEP=1 keeps the folder with the logs.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
@@ -13,6 +14,7 @@ import sys
 import tempfile
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from cluster import PORT, SETUP, Cluster, kill, long_test, wait_for
@@ -315,6 +317,19 @@ class Faults(unittest.TestCase):
         self.report(f"{len(client.attempts)} requests")
         meros(f"app remove {site}")
         self.recover()
+
+    def test_a_command_outlasts_a_stall_of_all_servers_disks(self):
+        with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stalls:
+            for host in self.cluster.servers:
+                stalls.enter_context(host.stalled_disk())
+            scaling = pool.submit(self.cluster.meros, "app", "scale", WEB, "2", user="shop")
+            # Longer than a master trusts its tokens without a word from the leader.
+            time.sleep(6)
+        scaling.result()
+        self.assertEqual(len(self.cluster.tasks(WEB)), 2)
+        self.cluster.meros("app", "scale", WEB, "3", user="shop")
+        self.recover()
+        self.assertEqual(self.load.web.failures(self.began) + self.load.https.failures(self.began), [])
 
     def test_full_disks_on_the_leader_and_an_agent_disturb_no_task(self):
         full = (self.cluster.leader(), self.other_agent)

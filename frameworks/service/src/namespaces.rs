@@ -4,6 +4,7 @@ use http::StatusCode;
 use meros_access::Subject;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Grant, Key};
+use meros_proto::error_code::ErrorCode;
 
 use crate::Term;
 use crate::http::{ApiError, Request};
@@ -21,11 +22,14 @@ impl Term {
         };
         for name in subject.grants.iter().filter_map(|it| Grant::parse(it).ok()?.namespace) {
             let key = Key::of::<Namespace>("", name);
-            if !self.objects.catch_up(&key).await
-                || !self.objects.read(|it| it.table().has_namespace(name))
-            {
+            let is_current = self.objects.catch_up(&key).await;
+            if !is_current || !self.objects.read(|it| it.table().has_namespace(name)) {
+                let status = StatusCode::SERVICE_UNAVAILABLE;
                 let message = format!("The masters have not confirmed the {key}: ask again.");
-                return Err(ApiError::Message(StatusCode::SERVICE_UNAVAILABLE, message));
+                return Err(match is_current {
+                    true => ApiError::Message(status, message),
+                    false => ApiError::Named(status, ErrorCode::NoLeader, message),
+                });
             }
         }
         Ok(())

@@ -18,6 +18,7 @@ use meros_master_term::respond;
 use meros_proto::error_code::ErrorCode;
 use meros_runtime::client::role::{self, Answer, Body, Peer, RoleClient, RoleError};
 use meros_runtime::http::with_code;
+use meros_runtime::revocation::Revocation;
 use meros_runtime::tls::Party;
 use meros_web::front::MENU_HEADER;
 use tokio::time::{sleep, timeout};
@@ -222,7 +223,9 @@ fn streamed(request: &mut Request, headers: &mut HeaderMap) -> Body {
         headers.remove(header::CONTENT_LENGTH);
         return role::whole("");
     }
-    StreamBody::new(request.take_pieces().map_ok(Frame::data).map_err(Into::into)).boxed_unsync()
+    let body = StreamBody::new(request.take_pieces().map_ok(Frame::data).map_err(Into::into));
+    // The client's connection would go on sending it while the request is held.
+    Revocation::of(&request.headers).guard_stream(body.boxed_unsync())
 }
 
 fn send(

@@ -16,6 +16,7 @@ use http::{HeaderMap, Method, StatusCode};
 use meros_access::Guard;
 use meros_access::audit::{self, Kind};
 use meros_proto::caller::Caller;
+use meros_proto::error_code::ErrorCode;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::http::with_code;
 use meros_runtime::server::{self, Connection, Listener};
@@ -214,7 +215,8 @@ impl Dispatcher {
         if !term.still_leads().await {
             // It is unknown whether a change was stored, and what was read may be outdated.
             let message = format!("This {} has lost its leadership: ask again.", self.names.title);
-            reply = Err(ApiError::Message(StatusCode::SERVICE_UNAVAILABLE, message));
+            let status = StatusCode::SERVICE_UNAVAILABLE;
+            reply = Err(ApiError::Named(status, ErrorCode::LeaderSilent, message));
         }
         let name = http::HeaderName::from_static(meros_proto::versions::WARNING_HEADER);
         let warnings = warnings.get().into_iter().flatten();
