@@ -10,6 +10,7 @@
 //! the kernel's own file systems are never opened.
 
 pub mod changes;
+pub mod git;
 mod merge;
 mod pack;
 mod repack;

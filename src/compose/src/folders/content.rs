@@ -1,13 +1,10 @@
 //! Which files of a project's folder count, by Git and the ignore files.
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::io::ErrorKind;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use meros_archive::Selection;
+use meros_archive::{Selection, git};
 
 use crate::files::read_text;
 use crate::project::Project;
@@ -20,27 +17,9 @@ const PLACEHOLDERS: [&str; 6] =
 pub(super) fn of_git(project: &Project, path: &Path) -> Selection {
     let own = if path.starts_with(&project.directory) { &project.directory } else { path };
     match own.ancestors().find(|it| it.join(".git").exists()) {
-        Some(top) => Selection::of_git(top).tracking(tracked(path).into_iter()),
+        Some(top) => Selection::of_git(top).tracking(git::tracked(path).into_iter()),
         None => Selection::of_git(own),
     }
-}
-
-/// Without Git, only the patterns count.
-fn tracked(folder: &Path) -> Vec<PathBuf> {
-    // A checkout's settings could name a program for that.
-    let line = [
-        "-c",
-        "core.fsmonitor=false",
-        "ls-files",
-        "-z",
-        "--cached",
-        "--ignored",
-        "--exclude-standard",
-    ];
-    let listed = Command::new("git").args(line).current_dir(folder).output();
-    let listed = listed.map(|it| it.stdout).unwrap_or_default();
-    let names = listed.split(|byte| *byte == 0).filter(|it| !it.is_empty());
-    names.map(|it| folder.join(OsStr::from_bytes(it))).collect()
 }
 
 /// The files in a folder that no ignore file excludes.

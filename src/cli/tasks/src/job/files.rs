@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use meros_api::jobs::{Attempt, Run};
-use meros_archive::{Root, Selection, Unpacking};
+use meros_archive::{Root, Selection, Unpacking, git};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::namespace_of;
 use meros_cli_shared::output::terminal::escape;
@@ -60,13 +60,12 @@ fn leads_outside(top: &Path, relative: &Path) -> bool {
 /// What neither Git nor `.dockerignore` excludes.
 fn select(top: &Path) -> io::Result<Vec<PathBuf>> {
     let repository = top.ancestors().find(|it| it.join(".git").exists());
-    let own = repository.and_then(|_| own_ignore_file());
-    let mut paths =
-        Selection::of_git(repository.unwrap_or(top)).ignoring(own.as_deref()).list(top)?;
-    if paths.is_empty() {
-        // The repository ignores the folder itself.
-        paths = Selection::of_git(top).ignoring(own.as_deref()).list(top)?;
-    }
+    let own = repository.and_then(|_| git::own_ignore_file());
+    let of_git = |base| Selection::of_git(base).ignoring(own.as_deref());
+    let base = repository.unwrap_or(top);
+    // The repository may ignore the folder itself.
+    let base = if of_git(base).list(top)?.is_empty() { top } else { base };
+    let mut paths = of_git(base).tracking(git::tracked(top).into_iter()).list(top)?;
     let ignore = top.join(".dockerignore");
     if ignore.is_file() {
         let mut selection = Selection::all(top);
@@ -76,20 +75,6 @@ fn select(top: &Path) -> io::Result<Vec<PathBuf>> {
         paths.retain(|it| kept.contains(it));
     }
     Ok(paths)
-}
-
-/// What Git ignores in all repositories of this user, who may rely on it for files with passwords.
-fn own_ignore_file() -> Option<PathBuf> {
-    let line = ["config", "--global", "--includes", "--path", "--get", "core.excludesFile"];
-    let printed = std::process::Command::new("git").args(line).output().ok()?.stdout;
-    let named = String::from_utf8_lossy(&printed).trim_end().to_owned();
-    if !named.is_empty() {
-        return Some(named.into());
-    }
-    let settings = std::env::var_os("XDG_CONFIG_HOME").filter(|it| !it.is_empty());
-    let settings =
-        settings.map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".config")));
-    Some(settings?.join("git/ignore"))
 }
 
 /// The folders come first. Each file's group depends only on its own name and size.
