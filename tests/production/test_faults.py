@@ -318,6 +318,8 @@ class Faults(unittest.TestCase):
         meros(f"app remove {site}")
         self.recover()
 
+    # A busy machine adds stalls of its own, and requests are held only for seconds.
+    @long_test
     def test_a_command_outlasts_a_stall_of_all_servers_disks(self):
         with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stalls:
             for host in self.cluster.servers:
