@@ -15,7 +15,8 @@ use crate::report::since;
 use crate::role::Role;
 use crate::secured;
 
-const PATIENCE: Duration = Duration::from_secs(1_800);
+/// How long the number of running tasks may stay the same. A slow machine needs over half an hour in all.
+const PATIENCE: Duration = Duration::from_secs(600);
 /// What a master may open besides the connections of agents.
 const OTHER_FILES: u64 = 1_000;
 const PROGRESS_EVERY: Duration = Duration::from_secs(20);
@@ -80,14 +81,19 @@ impl Fleet {
         path: &str,
         body: &Value,
     ) -> anyhow::Result<f64> {
-        let (began, mut shown) = (Instant::now(), Instant::now());
+        let began = Instant::now();
+        let (mut shown, mut progressed, mut running) = (began, began, None);
         self.call(method, path, body).await?;
         while !self.call(Method::GET, "deployments", &Value::Null).await.is_ok_and(|it| it == "[]")
         {
-            ensure!(began.elapsed() < PATIENCE, "the deployments don't end");
             if shown.elapsed() > PROGRESS_EVERY {
                 shown = Instant::now();
-                eprintln!("{:.0?}: {} tasks run", began.elapsed(), self.running().await?);
+                let count = self.running().await?;
+                eprintln!("{:.0?}: {count} tasks run", began.elapsed());
+                if running.replace(count) != Some(count) {
+                    progressed = shown;
+                }
+                ensure!(progressed.elapsed() < PATIENCE, "the deployments make no progress");
             }
             sleep(Duration::from_millis(1) + began.elapsed() / 50).await;
         }

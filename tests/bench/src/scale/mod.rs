@@ -12,7 +12,8 @@
 //!   all are offered, each with about 100 ranges of free ports.
 //! - Failover: all agents shake hands and report their tasks at once, and both remaining masters rebuild their endpoints.
 //!
-//! The removal pauses for half a minute while the process of the simulated agents rewrites their common log.
+//! The removal pauses for half a minute while the process of the simulated agents rewrites their common log. A start of
+//! a million has like pauses.
 
 mod endings;
 mod failover;
