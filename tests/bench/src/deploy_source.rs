@@ -67,6 +67,11 @@ async fn changes(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::R
     fs::create_dir(&site)?;
     fs::write(site.join("Dockerfile"), DOCKERFILE)?;
     let prefix = flags.buildah.clone().unwrap_or_else(|| images.with_file_name("buildah"));
+    ensure!(
+        prefix.join("bin/buildah").exists(),
+        "Buildah is missing: micromamba create -p {} -c conda-forge buildah=1.43",
+        prefix.display()
+    );
     let buildah = |line: &str| {
         let (program, policy) =
             (prefix.join("bin/buildah"), prefix.join("etc/containers/policy.json"));

@@ -77,6 +77,10 @@ impl Figure {
     fn must(&self) -> (String, bool) {
         let ratio = self.ratio().unwrap_or(f64::NAN);
         match self.must {
+            // The peer isn't installed.
+            Must::RatioAtLeast(_) | Must::RatioAtMost(_) if self.limit.is_empty() => {
+                ("not compared".to_owned(), true)
+            }
             Must::RatioAtLeast(bound) => (format!(">= {bound} x"), ratio >= bound),
             Must::RatioAtMost(bound) => (format!("<= {bound} x"), ratio <= bound),
             Must::AtLeast(bound) => (format!(">= {}", number(bound)), self.value() >= bound),
@@ -199,6 +203,12 @@ mod tests {
         assert_eq!(figure.ratio(), Some(0.5));
         assert_eq!(row(&figure)[7], ">= 0.45 x");
         assert_eq!(row(&self::figure(Must::AtMost(1_000.0)))[7], "<= 1,000 MISSED");
+    }
+
+    #[test]
+    fn a_figure_without_its_peer_misses_nothing() {
+        let alone = Figure { limit: Vec::new(), ..figure(Must::RatioAtMost(1.0)) };
+        assert_eq!(row(&alone)[7], "not compared");
     }
 
     #[test]

@@ -47,7 +47,12 @@ impl Table {
             notes.push("~: extrapolated at the time limit; >: nothing had started by then.".into());
         }
         if self.rows.iter().any(|row| row.cells.contains(&Cell::NotMeasured)) {
-            notes.push("Empty: that system isn't set up for this work.".into());
+            notes.push("Empty: not set up for this work, or its step was cut short.".into());
+        }
+        if self.columns.iter().any(|it| it.system == System::MerosInit) {
+            notes.push(
+                "By init: a server of `meros init`, with TLS, a gateway and networks.".into(),
+            );
         }
         if self.columns.iter().any(|it| it.system == System::Kubernetes) {
             notes.push(

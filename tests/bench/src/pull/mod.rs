@@ -3,7 +3,8 @@
 //! Each run has an agent with an empty store. All files come from the page cache, and the registry is on loopback.
 //!
 //! Unlike `tar`, a pull computes two digests and shares the cores with the registry. Faster decompression makes up for that
-//! with gzip, but not with zstd, for which both use the same library. Without instructions for SHA-256 the digests cost more.
+//! with gzip. With zstd both use the same library, and runs have given 0.9 to 1.24.
+//! Without instructions for SHA-256 the digests cost more.
 
 mod hosts;
 mod images;
@@ -72,7 +73,8 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
             Figure { must: Must::RatioAtMost(most), ..Figure::alone(to_tar, "s", Vec::new()) };
         let mut peers =
             Vec::from_iter(PEERS.iter().filter(|it| it.is_installed()).map(|it| (it, Vec::new())));
-        for _ in 0..flags.runs {
+        for run in 1..=flags.runs {
+            eprintln!("{name}: run {run} of {}", flags.runs);
             own.runs.push(start(place, &name, false).await?.cold);
             own.limit.push(tar(place, &dir.join(image).join(format), format)?);
             for (peer, seconds) in &mut peers {
