@@ -60,12 +60,10 @@ fn leads_outside(top: &Path, relative: &Path) -> bool {
 /// What neither Git nor `.dockerignore` excludes.
 fn select(top: &Path) -> io::Result<Vec<PathBuf>> {
     let repository = top.ancestors().find(|it| it.join(".git").exists());
-    let own = repository.and_then(|_| git::own_ignore_file());
-    let of_git = |base| Selection::of_git(base).ignoring(own.as_deref());
-    let base = repository.unwrap_or(top);
-    // The repository may ignore the folder itself.
-    let base = if of_git(base).list(top)?.is_empty() { top } else { base };
-    let mut paths = of_git(base).tracking(git::tracked(top).into_iter()).list(top)?;
+    let mut paths = match repository {
+        Some(repository) => select_in_repository(repository, top)?,
+        None => Selection::of_git(top).list(top)?,
+    };
     let ignore = top.join(".dockerignore");
     if ignore.is_file() {
         let mut selection = Selection::all(top);
@@ -75,6 +73,15 @@ fn select(top: &Path) -> io::Result<Vec<PathBuf>> {
         paths.retain(|it| kept.contains(it));
     }
     Ok(paths)
+}
+
+fn select_in_repository(repository: &Path, top: &Path) -> io::Result<Vec<PathBuf>> {
+    let own = git::own_ignore_file();
+    let of_git = |base| Selection::of_git(base).ignoring(own.as_deref());
+    // The repository may ignore the folder itself.
+    let is_ignored = repository != top && of_git(repository).list(top)?.is_empty();
+    let base = if is_ignored { top } else { repository };
+    of_git(base).tracking(git::tracked(top).into_iter()).list(top)
 }
 
 /// The folders come first. Each file's group depends only on its own name and size.
