@@ -13,7 +13,7 @@ const KEPT_BYTES_MIN: u64 = 8 << 20;
 const TRANSACTION_BYTES: u64 = 256;
 /// For each operation, so that none keeps the store busy for long.
 const REMOVED_MAX: usize = 2_000;
-const REMOVED_BYTES_MAX: u64 = 2 << 20;
+const REMOVED_BYTES_MAX: u64 = 256 << 10;
 
 impl Usage {
     /// False: [`State::trimmings`] has nothing to do.

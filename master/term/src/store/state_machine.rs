@@ -1,5 +1,6 @@
 //! Passes committed entries to the thread that applies them.
 
+use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{Sender, sync_channel};
@@ -54,9 +55,14 @@ impl StateMachine for StoreStateMachine {
 
     /// Waits until the database is durable. It is the snapshot itself.
     fn snapshot(&self) -> Box<dyn FnOnce() -> io::Result<Bytes> + Send> {
-        let (done, synced) = sync_channel(1);
-        self.send(WorkerInput::Sync(done));
+        let (inputs, database) = (self.inputs.clone(), self.database.clone());
         Box::new(move || {
+            // Commits wait while the store's thread syncs, so most pages go to the disk before.
+            // That thread has its own handle on the file, and learns of errors too.
+            let _ = File::open(database).and_then(|file| file.sync_data());
+            let (done, synced) = sync_channel(1);
+            // If the thread has ended, `done` is dropped.
+            let _ = inputs.send(WorkerInput::Sync(done));
             let synced = synced.recv().map(|()| Bytes::new());
             synced.map_err(|_| io::Error::other("the state store has stopped"))
         })

@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use meros_master_store::Usage;
 use meros_proto::cluster_version::ClusterVersion;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::handle::StoreHandle;
 use crate::objects::Objects;
 
 /// Changes stay at least so long, for watchers and for requests that are repeated.
 const RECENT: Duration = Duration::from_secs(30);
+/// A pause after each step, as a multiple of its duration. Without it, every commit of a large batch waits for a step.
+const PAUSE_FACTOR: u32 = 2;
 
 /// Runs on every master, and never completes while the store runs.
 pub async fn trim_histories(store: StoreHandle, objects: Objects) {
@@ -40,8 +42,11 @@ async fn trim(store: &StoreHandle, through: u64) -> Option<()> {
         if ops.is_empty() {
             return Some(());
         }
+        let began = Instant::now();
         for op in ops {
             store.apply(op, 0).await.ok()?.ok()?;
         }
+        store.shared.caught_up().await;
+        sleep(began.elapsed() * PAUSE_FACTOR).await;
     }
 }
