@@ -5,19 +5,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_master_core::Input;
+use meros_master_core::{Input, Snapshot};
 use meros_master_term::Term;
 use meros_master_term::connections::Connections;
 use meros_master_term::log::raft::Membership;
 use meros_master_term::objects::Objects;
-use meros_master_term::watchers::{ChangeEvent, Watch};
+use meros_master_term::watchers::ChangeEvent;
 use meros_proto::ids::{AgentId, FrameworkId};
 use meros_proto::services::Update;
 use meros_runtime::inbox::Inbox;
 use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_services::readiness::Report;
-use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{Semaphore, broadcast, mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -30,7 +29,8 @@ use super::hub_state::{Order, SOURCE_HEARTBEAT};
 
 /// The least time between two updates, so that a busy cluster's changes come in batches.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(5);
-/// Changes that may wait, such as those of all agents that return to a new leader.
+/// Changes that may wait, such as those of all agents that return to a new leader. Starting over costs more than any of
+/// them: the whole table is derived again, and meanwhile the hub sends its subscribers elsewhere.
 const BACKLOG_MAX: usize = 1 << 21;
 /// Batches of overdue agents that may wait for their probes.
 const OVERDUE_BATCHES_MAX: usize = 4;
@@ -104,26 +104,27 @@ impl Feed {
         let mut deriver = Box::<Deriver>::default();
         // A feed that fell behind starts again from a snapshot.
         loop {
-            let watch = self.connections.watchers.add_own(watcher);
+            let (queue, changes) = mpsc::channel(BACKLOG_MAX);
+            let watch = self.connections.watchers.add_queued(watcher, queue);
             if self.inbox.send(Input::Watch { watcher }).await.is_err() {
                 return;
             }
-            let Ok(watch) = watch.await else { return };
-            let Some(lagged) = self.follow(deriver, watch, &mut reports).await else { return };
+            let Ok(snapshot) = watch.await.map(|it| it.snapshot) else { return };
+            let following = self.follow(deriver, snapshot, changes, &mut reports);
+            let Some(lagged) = following.await else { return };
             deriver = lagged;
         }
     }
 
-    /// Returns the deriver if changes were missed.
+    /// Returns the deriver when the `waiting` changes end.
     async fn follow(
         &mut self,
         mut deriver: Box<Deriver>,
-        Watch { snapshot, changes }: Watch,
+        snapshot: Arc<Snapshot>,
+        mut waiting: mpsc::Receiver<Arc<ChangeEvent>>,
         reports: &mut ReportQueue,
     ) -> Option<Box<Deriver>> {
         deriver.set_masters(self.address, &self.membership.borrow_and_update().addresses);
-        let (backlog, mut waiting) = mpsc::channel(BACKLOG_MAX);
-        let _copying = AbortOnDropHandle::new(spawn(copy_changes(changes, backlog)));
         let resetting = spawn_blocking(move || {
             deriver.reset(&snapshot);
             deriver
@@ -134,12 +135,8 @@ impl Feed {
         loop {
             // Reports after changes: a report that came before a kill must not be left for later.
             for _ in 0..CHANGES_AT_ONCE {
-                match waiting.try_recv() {
-                    Ok(Ok(event)) => deriver.apply(&event.change),
-                    Ok(Err(RecvError::Lagged(_))) => return Some(deriver),
-                    Ok(Err(RecvError::Closed)) => return None,
-                    Err(_) => break,
-                }
+                let Ok(event) = waiting.try_recv() else { break };
+                deriver.apply(&event.change);
             }
             while let Ok((framework, report)) = reports.try_recv() {
                 deriver.report(&framework, report);
@@ -157,10 +154,9 @@ impl Feed {
                 sleep(UPDATE_INTERVAL).await;
             }
             tokio::select! {
-                event = waiting.recv() => match event? {
-                    Ok(event) => deriver.apply(&event.change),
-                    Err(RecvError::Lagged(_)) => return Some(deriver),
-                    Err(RecvError::Closed) => return None,
+                event = waiting.recv() => match event {
+                    Some(event) => deriver.apply(&event.change),
+                    None => return Some(deriver),
                 },
                 Some((framework, report)) = reports.recv() => deriver.report(&framework, report),
                 Some(Ok((framework, addresses))) = lookups.join_next() => deriver.resolved(&framework, &addresses),
@@ -173,20 +169,6 @@ impl Feed {
                 }
             }
         }
-    }
-}
-
-/// A large table takes longer to derive than the watchers' shared buffer takes to fill. Without a queue
-/// of its own, a feed that has started over would fall behind again.
-async fn copy_changes(
-    mut changes: broadcast::Receiver<Arc<ChangeEvent>>,
-    backlog: mpsc::Sender<Result<Arc<ChangeEvent>, RecvError>>,
-) {
-    let mut goes_on = true;
-    while goes_on {
-        let next = changes.recv().await;
-        goes_on = next.is_ok();
-        goes_on &= backlog.send(next).await.is_ok();
     }
 }
 

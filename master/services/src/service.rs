@@ -1,6 +1,7 @@
 //! The gRPC service `meros.services.v1.Endpoints`.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
@@ -9,7 +10,7 @@ use meros_master_term::callers::{admits_agent, grpc_caller};
 use meros_proto::services::endpoints_server::{Endpoints, EndpointsServer};
 use meros_proto::services::{Filter, Update, WatchRequest};
 use meros_runtime::server::Connection;
-use meros_runtime::spawn::spawn;
+use meros_runtime::spawn::{spawn, spawn_blocking};
 use meros_runtime::tls::Party;
 use meros_runtime::tls::identity::Identities;
 use tokio::sync::mpsc;
@@ -30,6 +31,8 @@ const QUEUE_MAX: usize = 1_024;
 const REQUEST_BYTES_MAX: usize = 3 << 20;
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const GROUPS_MAX: usize = 64;
+/// An update with more endpoints is rendered on another thread: a whole table takes seconds, and leases run out.
+const RENDERED_INLINE_MAX: usize = 1_000;
 
 pub struct EndpointService {
     hub: Hub,
@@ -68,7 +71,7 @@ impl Endpoints for EndpointService {
         if filter.service_port_groups.len() > GROUPS_MAX {
             return Err(Status::invalid_argument(format!("a filter may have {GROUPS_MAX} groups")));
         }
-        let viewer = self.admit(connection, &extensions, &filter)?;
+        let viewer = self.admit(connection, &extensions, &filter)?.map(Arc::new);
 
         let id = self.hub.next_id();
         let ((queue, deliveries), exceeded) = (mpsc::channel(QUEUE_MAX), CancellationToken::new());
@@ -89,9 +92,7 @@ impl Endpoints for EndpointService {
         spawn(forward(source, requests, ended.clone()));
 
         let guard = ended.drop_guard();
-        let updates = ReceiverStream::new(deliveries).map(move |delivery: Delivery| {
-            Ok(delivery.render(|endpoint| viewer.as_ref().is_none_or(|it| it.sees(endpoint))))
-        });
+        let updates = ReceiverStream::new(deliveries).then(move |it| render(it, viewer.clone()));
         let end = stream::once(async move {
             drop(guard);
             Err(match exceeded.is_cancelled() {
@@ -133,6 +134,15 @@ impl Source {
         for order in self.sender.orders(request, &self.hub.arrivals) {
             self.hub.send(order).await;
         }
+    }
+}
+
+async fn render(delivery: Delivery, viewer: Option<Arc<EndpointViewer>>) -> Result<Update, Status> {
+    let is_large = delivery.endpoints() > RENDERED_INLINE_MAX;
+    let render = move || delivery.render(|it| viewer.as_ref().is_none_or(|viewer| viewer.sees(it)));
+    match is_large {
+        true => spawn_blocking(render).await.map_err(|_| Status::unavailable("this master stops")),
+        false => Ok(render()),
     }
 }
 

@@ -50,6 +50,11 @@ struct Subscription {
 }
 
 impl Delivery {
+    /// How many endpoints it adds, changes or removes.
+    pub fn endpoints(&self) -> usize {
+        self.entries.len() + self.removed.len()
+    }
+
     /// The update, with the endpoints that its recipient `sees`.
     pub fn render(self, sees: impl Fn(&Endpoint) -> bool) -> Update {
         let seen = |entry: Arc<Entry>| Some(entry.endpoint()).filter(&sees);

@@ -2,7 +2,7 @@
 //!
 //! All watchers share one ring buffer, so the core never waits for a slow client. A client that
 //! falls behind misses changes, which ends its stream. The first reader that needs a change in an
-//! encoding encodes it for all others.
+//! encoding encodes it for all others. A watcher of the master itself can have a longer queue of its own.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use meros_master_core::{Change, Snapshot, WatcherRef};
 use meros_proto::wire::Encoding;
 use meros_runtime::sync::lock;
-use tokio::sync::{broadcast, oneshot};
+use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 /// How many changes a watcher may be behind.
@@ -31,10 +31,15 @@ struct WatcherState {
     cut_off: BTreeMap<WatcherRef, CancellationToken>,
     /// `None` if nobody watches.
     changes: Option<broadcast::Sender<Arc<ChangeEvent>>>,
+    /// The queues of watchers that wait for their snapshot, and of those that have it.
+    waiting_queues: HashMap<WatcherRef, ChangeQueue>,
+    queues: Vec<ChangeQueue>,
     /// The master itself watches, from then on.
     has_own: bool,
     is_closed: bool,
 }
+
+type ChangeQueue = mpsc::Sender<Arc<ChangeEvent>>;
 
 /// What a watcher receives.
 pub struct Watch {
@@ -99,6 +104,12 @@ impl Watchers {
         watch
     }
 
+    /// The same for one that must miss nothing: `queue` gets each change after the snapshot, and is dropped when it is full.
+    pub fn add_queued(&self, watcher: WatcherRef, queue: ChangeQueue) -> oneshot::Receiver<Watch> {
+        lock(&self.0).waiting_queues.insert(watcher, queue);
+        self.add_own(watcher)
+    }
+
     pub fn count(&self) -> usize {
         lock(&self.0).cut_off.len()
     }
@@ -116,6 +127,8 @@ impl Watchers {
     pub fn start(&self, watcher: WatcherRef, snapshot: Arc<Snapshot>) {
         let mut all = lock(&self.0);
         let Some(waiting) = all.awaiting_snapshot.remove(&watcher) else { return };
+        let queue = all.waiting_queues.remove(&watcher);
+        all.queues.extend(queue);
         let changes = all.changes.get_or_insert_with(|| broadcast::Sender::new(LAG_MAX));
         let changes = changes.subscribe();
         // The client may have disconnected.
@@ -124,10 +137,13 @@ impl Watchers {
 
     /// Sends a change to all watchers.
     pub fn publish(&self, change: Change) {
-        if let Some(changes) = &lock(&self.0).changes {
-            // Fails only if there are no receivers.
-            let _ = changes.send(Arc::new(ChangeEvent::new(change)));
-        }
+        let WatcherState { changes: Some(changes), queues, .. } = &mut *lock(&self.0) else {
+            return;
+        };
+        let event = Arc::new(ChangeEvent::new(change));
+        queues.retain(|queue| queue.try_send(Arc::clone(&event)).is_ok());
+        // Fails only if there are no receivers.
+        let _ = changes.send(event);
     }
 
     /// Ends all streams, because the role stops.
@@ -138,7 +154,52 @@ impl Watchers {
 
 #[cfg(test)]
 mod tests {
+    use meros_master_core::{Counters, UnmetDemand};
+    use meros_proto::time::Timestamp;
+    use tokio::sync::mpsc::error::TryRecvError;
+
     use super::*;
+
+    fn empty_cluster() -> Arc<Snapshot> {
+        Arc::new(Snapshot {
+            master: "master".parse().unwrap(),
+            started: Timestamp::default(),
+            taken: Timestamp::default(),
+            frameworks: Vec::new(),
+            completed_frameworks: Vec::new(),
+            agents: Vec::new(),
+            recovered_agents: Vec::new(),
+            unreachable_agents: Vec::new(),
+            remaining_tasks: BTreeMap::new(),
+            roles: Vec::new(),
+            inverse_offers: BTreeMap::new(),
+            operations: Vec::new(),
+            unmet_demand: UnmetDemand::default(),
+            counters: Counters::default(),
+        })
+    }
+
+    #[test]
+    fn a_queue_gets_each_change_after_its_snapshot_and_ends_when_it_is_full() {
+        let watchers = Watchers::default();
+        let remove = |name: &str| watchers.publish(Change::AgentRemoved(name.parse().unwrap()));
+        let _other = watchers.add(WatcherRef(1));
+        watchers.start(WatcherRef(1), empty_cluster());
+        let room = 2 * LAG_MAX;
+        let (queue, mut changes) = mpsc::channel(room);
+        let _watch = watchers.add_queued(WatcherRef(2), queue);
+        remove("before");
+        watchers.start(WatcherRef(2), empty_cluster());
+        (0..=room).for_each(|number| remove(&number.to_string()));
+
+        for number in 0..room {
+            let event = changes.try_recv().unwrap();
+            let Change::AgentRemoved(agent) = &event.change else { panic!("{event:?}") };
+            assert_eq!(agent.as_str(), number.to_string());
+        }
+        remove("after a gap");
+        assert_eq!(changes.try_recv().err(), Some(TryRecvError::Disconnected));
+    }
 
     #[test]
     fn one_watcher_too_many_disconnects_the_oldest() {
