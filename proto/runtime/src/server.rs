@@ -47,6 +47,10 @@ use crate::tls::shut_out::{self, Traffic};
 /// Mesos's scheduler library takes the loss of its connection for calls as a disconnection.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// Connections that may wait to be accepted. After an election all agents come at once, and the kernel drops those
+/// beyond tokio's 128.
+const BACKLOG: i32 = 4_096;
+
 /// Timeout for requests in progress when the role stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -90,6 +94,7 @@ pub async fn listen(address: SocketAddr) -> Result<(TcpListener, Bound), ListenE
         _ => ListenError::Refused { address, error },
     };
     let listener = TcpListener::bind(address).await.map_err(why)?;
+    rustix::net::listen(&listener, BACKLOG).map_err(|error| why(error.into()))?;
     let address = listener.local_addr().map_err(why)?;
     Ok((listener, Bound { address }))
 }
@@ -501,6 +506,16 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
+
+    #[tokio::test]
+    async fn many_clients_connect_while_the_server_is_busy() {
+        let (_never_accepting, bound) = listen(ANY).await.expect("a free port");
+        for _ in 0..300 {
+            let connecting = TcpStream::connect(bound.address);
+            let in_time = tokio::time::timeout(Duration::from_secs(20), connecting).await;
+            in_time.expect("the kernel doesn't drop it").expect("it is accepted");
+        }
+    }
 
     #[test]
     fn a_location_keeps_the_client_on_its_transport() {
