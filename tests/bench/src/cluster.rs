@@ -112,16 +112,8 @@ impl Place {
 impl Cluster {
     /// Adds simulated agents to a master without agents, and waits until all are registered.
     pub(crate) async fn add_hollow(&mut self, count: u32, resources: &str) -> anyhow::Result<()> {
-        self.add_hollow_with(count, &["--resources", resources]).await
-    }
-
-    pub(crate) async fn add_hollow_with(
-        &mut self,
-        count: u32,
-        flags: &[&str],
-    ) -> anyhow::Result<()> {
         let count_text = count.to_string();
-        let flags = [&["--simulate", count_text.as_str()], flags].concat();
+        let flags = ["--simulate", &count_text, "--resources", resources];
         // Real agents would subscribe, which makes the master derive endpoints. Earlier releases have none.
         let _ = self.get("/services").await;
         self.agents = Some(self.start_agents(&flags)?);
@@ -129,7 +121,12 @@ impl Cluster {
     }
 
     pub(crate) fn start_agents(&self, flags: &[&str]) -> anyhow::Result<Role> {
-        let work_dir = self.dir.path().join("agent").display().to_string();
+        self.start_agents_in("agent", flags)
+    }
+
+    /// `folder`: the name of their work directory.
+    pub(crate) fn start_agents_in(&self, folder: &str, flags: &[&str]) -> anyhow::Result<Role> {
+        let work_dir = self.dir.path().join(folder).display().to_string();
         let way_in = self.masters.for_agents();
         let usual = ["agent", "--ip", "127.0.0.1", "--port", "0", "--work-dir", &work_dir];
         let way_in = [way_in[0].as_str(), way_in[1].as_str()];

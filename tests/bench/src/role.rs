@@ -55,6 +55,10 @@ impl Role {
         machine::private_bytes(self.pid())
     }
 
+    pub(crate) fn open_files(&self) -> anyhow::Result<usize> {
+        Ok(std::fs::read_dir(format!("/proc/{}/fd", self.pid()))?.count())
+    }
+
     /// The launcher of an agent.
     pub(crate) fn launcher(&mut self) -> anyhow::Result<u32> {
         let found = machine::child_called(self.pid(), "launcher");

@@ -31,9 +31,9 @@ pub(super) async fn remove_apps(
     Ok(())
 }
 
-pub(super) async fn lose_agents(fleet: &mut Fleet, report: &mut Report) -> anyhow::Result<()> {
-    fleet.cluster.agents()?.end(false);
-    let (began, fleet) = (Instant::now(), &*fleet);
+pub(super) async fn lose_agents(fleet: &Fleet, report: &mut Report) -> anyhow::Result<()> {
+    fleet.agents.iter().for_each(|process| process.end(false));
+    let began = Instant::now();
     let loss = async {
         while fleet.running().await? > 0.0 {
             ensure!(began.elapsed() < PATIENCE, "the master doesn't give the agents up");

@@ -14,7 +14,7 @@ use meros_sdk::http::Method;
 use tokio::time::{sleep, timeout};
 
 use super::INSTANCES_PER_APP;
-use super::fleet::{Fleet, app};
+use super::fleet::{Fleet, PROGRESS_EVERY, app};
 use crate::failover::{ELECTION_TIMEOUT, offered, subscribe};
 use crate::report::{Figure, Must, Report};
 use crate::secured;
@@ -69,17 +69,26 @@ async fn kill_leader(fleet: &mut Fleet, report: &mut Report) -> anyhow::Result<(
     let limit = vec![ELECTION_TIMEOUT.as_secs_f64()];
     report.add(Figure { limit, must: Must::RatioAtMost(2.0), ..offer });
     drop((calls, events));
+    let mut shown = began;
     loop {
         fleet.cluster.address = fleet.cluster.masters.leader(&fleet.cluster.http).await?.0;
-        if fleet.running().await.is_ok_and(|it| it >= tasks) {
+        let running = fleet.running().await.unwrap_or_default();
+        if running >= tasks {
             break;
         }
-        ensure!(began.elapsed() < PATIENCE, "not all tasks came back");
+        if shown.elapsed() > PROGRESS_EVERY {
+            shown = Instant::now();
+            eprintln!("{:.0?} after the failover: {running} tasks are known", began.elapsed());
+        }
+        ensure!(began.elapsed() < PATIENCE, "only {running} of {tasks} tasks came back");
         sleep(AGAIN).await;
     }
     let known = Figure::alone("kill_to_all_tasks", "s", vec![began.elapsed().as_secs_f64()]);
     report.add(Figure { must: Must::AtMost(30.0), ..known });
-    secured::admin(&fleet.cluster).until("/v2/deployments", "[]").await?;
+    // If Marathon's lease has run out meanwhile, it reads all instances again.
+    while let Err(error) = secured::admin(&fleet.cluster).until("/v2/deployments", "[]").await {
+        ensure!(began.elapsed() < PATIENCE, "Marathon didn't come back: {error}");
+    }
     fleet.change(Method::POST, "apps", &app("/all/after", 1)).await?;
     report.add(Figure::alone("kill_to_next_app", "s", vec![began.elapsed().as_secs_f64()]));
     let ended = fleet.cluster.metric("master/tasks_killed").await?;

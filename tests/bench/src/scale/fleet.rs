@@ -3,31 +3,32 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use bytes::Bytes;
 use meros_sdk::http::Method;
-use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use super::agents;
 use crate::cluster::{Cluster, Place};
 use crate::report::since;
 use crate::role::Role;
 use crate::secured;
 
-/// How long the number of running tasks may stay the same. A slow machine needs over half an hour in all.
+/// How long the number of running tasks may stay within its earlier values. A slow machine needs over half an hour in all.
 const PATIENCE: Duration = Duration::from_secs(600);
-/// What a master may open besides the connections of agents.
-const OTHER_FILES: u64 = 1_000;
-const PROGRESS_EVERY: Duration = Duration::from_secs(20);
+pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(20);
 
 pub(super) struct Fleet {
     marathon: Role,
+    /// The processes of the simulated agents.
+    pub(super) agents: Vec<Role>,
     pub(super) cluster: Cluster,
     binary: PathBuf,
 }
 
-/// What one process has used so far.
+/// What the processes of one role have used so far.
+#[derive(Default)]
 pub(super) struct Cost {
     pub(super) cpu_seconds: f64,
     pub(super) bytes: f64,
@@ -36,16 +37,6 @@ pub(super) struct Cost {
 /// It has one port, and so a service port.
 pub(super) fn app(id: &str, instances: u32) -> Value {
     json!({"id": id, "cmd": "sleep 1000", "cpus": 0.1, "mem": 32, "instances": instances})
-}
-
-/// Each agent has two connections to the masters.
-fn agents_that_fit(wanted: u32) -> u32 {
-    let files = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-    let fit = u32::try_from(files.saturating_sub(OTHER_FILES) / 2).unwrap_or(u32::MAX);
-    if fit < wanted {
-        eprintln!("a process may open {files} files, which suffice for {fit} agents");
-    }
-    fit.min(wanted)
 }
 
 impl Fleet {
@@ -60,9 +51,8 @@ impl Fleet {
             cluster.masters.invite_two(&cluster.http).await?;
         }
         let marathon = secured::marathon(place, &mut cluster).await?;
-        let flags = ["--simulate-streams", "--resources=cpus:32;mem:65536;ports:[31000-32000]"];
-        cluster.add_hollow_with(agents_that_fit(agents), &flags).await?;
-        Ok(Self { marathon, cluster, binary: place.binary().to_owned() })
+        let agents = agents::start(&cluster, agents, has_standbys).await?;
+        Ok(Self { marathon, agents, cluster, binary: place.binary().to_owned() })
     }
 
     pub(super) async fn call(
@@ -82,7 +72,7 @@ impl Fleet {
         body: &Value,
     ) -> anyhow::Result<f64> {
         let began = Instant::now();
-        let (mut shown, mut progressed, mut running) = (began, began, None);
+        let (mut shown, mut progressed, mut range) = (began, began, (f64::MAX, f64::MIN));
         self.call(method, path, body).await?;
         while !self.call(Method::GET, "deployments", &Value::Null).await.is_ok_and(|it| it == "[]")
         {
@@ -90,8 +80,8 @@ impl Fleet {
                 shown = Instant::now();
                 let count = self.running().await?;
                 eprintln!("{:.0?}: {count} tasks run", began.elapsed());
-                if running.replace(count) != Some(count) {
-                    progressed = shown;
+                if !(range.0..=range.1).contains(&count) {
+                    (progressed, range) = (shown, (range.0.min(count), range.1.max(count)));
                 }
                 ensure!(progressed.elapsed() < PATIENCE, "the deployments make no progress");
             }
@@ -119,13 +109,17 @@ impl Fleet {
 
     /// Of the first master, Marathon and the agents.
     pub(super) fn costs(&self) -> anyhow::Result<Vec<Cost>> {
-        let agents = self.cluster.agents.as_ref().context("the cluster has agents")?;
-        let cost = |role: &Role| {
-            Ok(Cost {
-                cpu_seconds: role.cpu_time()?.as_secs_f64(),
-                bytes: role.private_bytes()? as f64,
+        let cost = |roles: &[&Role]| {
+            roles.iter().try_fold(Cost::default(), |sum, role| {
+                Ok(Cost {
+                    cpu_seconds: sum.cpu_seconds + role.cpu_time()?.as_secs_f64(),
+                    bytes: sum.bytes + role.private_bytes()? as f64,
+                })
             })
         };
-        [self.cluster.masters.only(), &self.marathon, agents].into_iter().map(cost).collect()
+        let agents = Vec::from_iter(&self.agents);
+        [cost(&[self.cluster.masters.only()]), cost(&[&self.marathon]), cost(&agents)]
+            .into_iter()
+            .collect()
     }
 }

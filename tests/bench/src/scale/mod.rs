@@ -15,6 +15,7 @@
 //! The removal pauses for half a minute while the process of the simulated agents rewrites their common log. A start of
 //! a million has like pauses.
 
+mod agents;
 mod endings;
 mod failover;
 mod fleet;
@@ -93,7 +94,7 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
     }
     let starting = f64::from(flags.apps * INSTANCES_PER_APP) / rate;
     match flags.lose_agents {
-        true => endings::lose_agents(&mut fleet, report).await?,
+        true => endings::lose_agents(&fleet, report).await?,
         false => endings::remove_apps(&fleet, starting, report).await?,
     }
     report.note(
