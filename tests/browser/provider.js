@@ -60,7 +60,7 @@ export class IdentityProvider {
     this.rotate(this.key);
   }
 
-  /** Signs with this key from now on, and publishes no other. @param {ReturnType<newKey>} key */
+  /** Signs with this key from now on, and publishes no other. @param {ReturnType<typeof newKey>} key */
   rotate(key) {
     this.key = key;
     const provider = new Provider(this.issuer, {
