@@ -28,8 +28,7 @@ pub(crate) struct Vitals {
 impl Vitals {
     pub(crate) fn of_agent(report: &Report, now: Timestamp) -> Self {
         let age = u64::try_from(report.age.as_millis()).unwrap_or(u64::MAX);
-        let sent =
-            Some(report.heartbeat.sent_ms).filter(|_| !report.is_suspect).unwrap_or_default();
+        let sent = if report.is_suspect { 0 } else { report.heartbeat.sent_ms };
         Self::new(sent, now.as_millis().saturating_sub(age), report.heartbeat.certificate_until)
     }
 

@@ -59,7 +59,9 @@ impl Registry {
     pub(crate) fn serve_https(&self, host: &str) -> String {
         let made = rcgen::generate_simple_self_signed([host.to_owned()]).expect("a valid name");
         let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-        let config = ServerConfig::builder()
+        let config = ServerConfig::builder_with_provider(meros_runtime::tls::provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("it has suites for both versions")
             .with_no_client_auth()
             .with_single_cert(vec![made.cert.der().clone()], key.into());
         let (config, registry) = (Arc::new(config.expect("they match")), self.clone());

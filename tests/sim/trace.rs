@@ -43,12 +43,12 @@ impl Trace {
     ) {
         self.mix(now.0);
         self.mix(what);
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in &mut chunks {
-            self.mix(u64::from_le_bytes(chunk.try_into().expect("chunks of eight")));
+        let (chunks, rest) = bytes.as_chunks::<8>();
+        for chunk in chunks {
+            self.mix(u64::from_le_bytes(*chunk));
         }
         let mut last = [0; 8];
-        last[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
+        last[..rest.len()].copy_from_slice(rest);
         self.mix(u64::from_le_bytes(last) ^ (bytes.len() as u64) << 56);
         self.lines += 1;
         if self.shown {

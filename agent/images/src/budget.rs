@@ -26,7 +26,7 @@ impl Budget {
 
     pub(crate) fn spend(&self, bytes: u64) -> io::Result<()> {
         let add = |used: u64| Some(used.saturating_add(bytes));
-        let (Ok(before) | Err(before)) = self.used.fetch_update(Relaxed, Relaxed, add);
+        let (Ok(before) | Err(before)) = self.used.try_update(Relaxed, Relaxed, add);
         let used = before.saturating_add(bytes);
         let reason = if self.cancelled.is_cancelled() {
             "the pull was cancelled".to_owned()

@@ -278,7 +278,7 @@ mod tests {
             let parts = Vec::from_iter(name.split('/'));
             let platform =
                 json!({"os": parts[0], "architecture": parts.get(1), "variant": parts.get(2)});
-            let platform = Some(platform).filter(|_| name != "any");
+            let platform = (name != "any").then_some(platform);
             json!({"digest": Digest::of(name.as_bytes()), "size": 1, "platform": platform})
         };
         for (wanted, offered, chosen) in [

@@ -59,10 +59,11 @@ pub(crate) fn signal_fd() -> io::Result<OwnedFd> {
 
 /// Reads all pending signals from a [`signal_fd`]. True if SIGTERM was among them.
 pub(crate) fn take_signals(fd: &OwnedFd) -> bool {
+    const INFO_BYTES: usize = size_of::<libc::signalfd_siginfo>();
     let mut asked_to_end = false;
-    let mut buffer = [0_u8; size_of::<libc::signalfd_siginfo>() * 8];
+    let mut buffer = [0_u8; INFO_BYTES * 8];
     while let Ok(length @ 1..) = rustix::io::read(fd, &mut buffer) {
-        for info in buffer[..length].chunks_exact(size_of::<libc::signalfd_siginfo>()) {
+        for info in buffer[..length].as_chunks::<INFO_BYTES>().0 {
             // `ssi_signo` is the first field.
             let signal = info.first_chunk().map_or(0, |bytes| u32::from_ne_bytes(*bytes));
             asked_to_end |= signal == libc::SIGTERM.cast_unsigned();

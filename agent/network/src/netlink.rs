@@ -23,8 +23,7 @@ use netlink_packet_route::route::{
     RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
-use netlink_sys::protocols::NETLINK_ROUTE;
-use netlink_sys::{Socket, SocketAddr};
+use netlink_sys::Socket;
 use nix::libc;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
@@ -59,7 +58,7 @@ pub(crate) struct Route {
 
 impl Netlink {
     pub(crate) fn open() -> io::Result<Self> {
-        Self::of(NETLINK_ROUTE)
+        Self::of(libc::NETLINK_ROUTE)
     }
 
     /// Opens it in a container's namespace, and turns IPv6 off for the devices that are added there.
@@ -85,17 +84,15 @@ impl Netlink {
         })
     }
 
-    pub(crate) fn of(protocol: isize) -> io::Result<Self> {
-        let mut socket = Socket::new(protocol)?;
+    pub(crate) fn of(protocol: i32) -> io::Result<Self> {
+        let socket = Socket::new(protocol)?;
         socket.bind_auto()?;
         Ok(Self(socket))
     }
 
     /// The kernel's announcements of our changes carry it.
     pub(crate) fn port(&self) -> io::Result<u32> {
-        let mut address = SocketAddr::new(0, 0);
-        self.0.get_address(&mut address)?;
-        Ok(address.port_number())
+        Ok(self.0.local_addr()?.port_number())
     }
 
     pub(crate) fn link(&self, name: &str) -> io::Result<Option<Link>> {

@@ -149,7 +149,7 @@ mod tests {
 
     /// The same by TLS, forged.
     async fn secure_server(bytes: &'static [u8]) -> String {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(meros_runtime::tls::provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("both versions")

@@ -114,7 +114,7 @@ fn split(body: &[u8], record_bytes_max: usize) -> Option<Vec<Bytes>> {
     let (mut records, mut all) = (recordio::Decoder::new(record_bytes_max), Vec::new());
     records.push(body);
     while let Some(record) = records.next().ok()? {
-        all.push(Some(record).filter(|_| all.len() < recordio::ACKNOWLEDGEMENTS_MAX)?);
+        all.push((all.len() < recordio::ACKNOWLEDGEMENTS_MAX).then_some(record)?);
     }
     records.finish().ok().map(|()| all)
 }

@@ -12,6 +12,8 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
 
+use redb::BackendError;
+
 use crate::Damage;
 
 /// The size of `redb`'s smallest pages. It reads and writes only whole pages, except for its header.
@@ -54,15 +56,15 @@ impl CheckedFile {
 }
 
 impl redb::StorageBackend for CheckedFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.file.metadata()?.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let checksums = self.checksums.read().unwrap_or_else(PoisonError::into_inner);
         self.require_undamaged()?;
         if let Err(error) = self.file.read_exact_at(out, offset) {
-            return Err(self.report(format!("byte {offset} can't be read: {error}")));
+            return Err(self.report(format!("byte {offset} can't be read: {error}")).into());
         }
         for (block, found) in whole_blocks(offset, out) {
             let Some(known) = checksums.get(block) else { continue };
@@ -70,25 +72,26 @@ impl redb::StorageBackend for CheckedFile {
                 known.compare_exchange(UNKNOWN, found, Ordering::Relaxed, Ordering::Relaxed);
             if first.is_err_and(|expected| expected != found) {
                 let start = block * BLOCK_BYTES;
-                return Err(self.report(format!("the page at byte {start} has a wrong checksum")));
+                let why = format!("the page at byte {start} has a wrong checksum");
+                return Err(self.report(why).into());
             }
         }
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         let mut checksums = self.lock_for_writing()?;
         self.file.set_len(length)?;
         checksums.resize_with(block_of(length), || UNKNOWN.into());
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.require_undamaged()?;
-        self.file.sync_data()
+        Ok(self.file.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut checksums = self.lock_for_writing()?;
         let touched = touched_blocks(offset, data.len());
         if checksums.len() < touched.end {
@@ -100,7 +103,7 @@ impl redb::StorageBackend for CheckedFile {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         // A child process that hasn't executed its program yet would keep the lock. Some file systems have none.
         let _ = self.file.unlock();
         Ok(())

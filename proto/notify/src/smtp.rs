@@ -120,7 +120,10 @@ mod tests {
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let certificate = parameters.self_signed(&key).expect("a certificate").der().clone();
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
-        let server = ServerConfig::builder().with_no_client_auth();
+        let server = ServerConfig::builder_with_provider(meros_runtime::tls::provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("it has suites for both versions")
+            .with_no_client_auth();
         let server =
             Arc::new(server.with_single_cert(vec![certificate.clone()], key).expect("its key"));
         let [own, others] =

@@ -189,7 +189,7 @@ impl<'a> Names<'a> {
             let is_named = self.service(other).add_alias(&network, alias, link, report);
             let entry = match is_named && alias != other && !alias.contains('.') {
                 true => format!("{segment}:{alias}"),
-                false => segment.clone(),
+                false => segment,
             };
             if self.0[other].is_app {
                 self.service(name).links.insert(entry);

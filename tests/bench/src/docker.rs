@@ -32,7 +32,7 @@ use crate::report::{Figure, Must, Report};
 /// The least share of the plain API's rate.
 const LIMIT_SHARE: f64 = 0.9;
 /// Seconds that the daemon may take for one answer.
-const ANSWER_SECS: u64 = 120;
+const ANSWER_LIMIT: Duration = Duration::from_mins(2);
 
 /// The extent of the measurements.
 #[derive(Debug, clap::Args)]
@@ -69,7 +69,7 @@ struct RuntimeUnderTest {
 
 pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> anyhow::Result<()> {
     let socket = flags.socket.to_string_lossy();
-    let docker = Docker::connect_with_unix(&socket, ANSWER_SECS, bollard::API_DEFAULT_VERSION)?;
+    let docker = Docker::connect_with_host(&format!("unix://{socket}"))?.with_timeout(ANSWER_LIMIT);
     let version = docker.version().await.with_context(|| format!("ask the daemon at {socket}"))?;
     let (mut rates, mut limit) = (Vec::new(), Vec::new());
     for run in 0..flags.runs {

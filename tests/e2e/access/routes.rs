@@ -403,7 +403,7 @@ impl Cluster {
         for (name, _) in ROUTERS {
             let (role, audience) = self.role(name);
             let other = Audience::Agent(self.roles[0].api.address);
-            let token = Some(format!("Bearer {}", self.tokens[0])).filter(|_| *name != "master");
+            let token = (*name != "master").then(|| format!("Bearer {}", self.tokens[0]));
             let refused = [
                 asserted(&self.key, other, "cluster-admin"),
                 asserted(&of_agent, audience, "cluster-admin"),

@@ -155,7 +155,7 @@ impl World {
     fn change_network(&mut self) {
         let (name, mut policy) = (self.pick("n/net"), self.policy().clone());
         let network = Network { name: name.clone(), internal: self.rng.random() };
-        let network = Some(network).filter(|_| self.rng.random_bool(0.85));
+        let network = self.rng.random_bool(0.85).then_some(network);
         policy.networks.remove(&name);
         policy.networks.extend(network.clone().map(|it| (name.clone(), it)));
         self.policies.push(policy);
@@ -167,7 +167,7 @@ impl World {
         let effect = if self.rng.random_bool(0.8) { Effect::Allow } else { Effect::LimitOut };
         let (from, to) = (Some(self.selector()), Some(self.selector()));
         let rule = Rule { name: name.clone(), effect: effect.into(), from, to, ports: Vec::new() };
-        let rule = Some(rule).filter(|_| self.rng.random_bool(0.4));
+        let rule = self.rng.random_bool(0.4).then_some(rule);
         policy.rules.remove(&name);
         policy.rules.extend(rule.clone().map(|it| (name.clone(), it)));
         self.policies.push(policy);

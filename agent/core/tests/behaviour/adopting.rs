@@ -242,7 +242,7 @@ fn a_kill_that_overtook_the_start_is_told_so_in_the_next_life_too() {
 fn tasks_of_a_removed_framework_are_ended_by_the_next_life_in_silence() {
     for recorded in [1, 0] {
         let (mut bench, key, container) = running(task("t"));
-        bench.hear(FromMaster::ShutdownFramework(key.framework.clone()));
+        bench.hear(FromMaster::ShutdownFramework(key.framework));
         // The removal, then the kill.
         bench.log.truncate(bench.log.len() - 1 + recorded);
         assert!(recorded == 1 || matches!(bench.log.last(), Some(Record::FrameworkRemoved(_))));

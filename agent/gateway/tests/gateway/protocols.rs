@@ -224,7 +224,11 @@ async fn grpc_streams_in_both_directions_and_ends_with_its_status() {
 async fn shows(site: &Site, name: &'static str, protocol: &str, certificate: &Certificate) -> bool {
     let mut roots = RootCertStore::empty();
     roots.add(certificate.chain[0].clone().into()).unwrap();
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = ClientConfig::builder_with_provider(meros_runtime::tls::provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("it has suites for both versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     config.alpn_protocols = vec![protocol.into()];
     let stream = TcpStream::connect(site.https).await.unwrap();
     let connected = tokio_rustls::TlsConnector::from(Arc::new(config))

@@ -36,7 +36,8 @@ impl Proxies {
         if proxy.is_empty() || is_loopback(url) {
             return None;
         }
-        let matcher = Matcher::builder().all(proxy.as_str()).no(self.excluded.as_str()).build();
+        let matcher =
+            Matcher::builder().all(proxy.as_str()).no(self.excluded.as_str()).build_lossy();
         let taken = matcher.intercept(&url.origin().ascii_serialization().parse().ok()?)?;
         Some((proxy, taken.uri().authority()?.to_string()))
     }

@@ -228,7 +228,7 @@ mod tests {
         };
         let steps =
             vec![SetupStep::Mount(mount), SetupStep::SetUser { uid: 7, capabilities: None }];
-        let bytes = postcard::to_stdvec(&Setup { steps, ..Setup::default() }).expect("encodable");
+        let bytes = postcard::to_vec(&Setup { steps, ..Setup::default() }).expect("encodable");
         assert_eq!(bytes, [0, 0, 0, 0, 0, 0, 0, 2, 11, 6, 1, b'/', 2, 1, 21, 7, 0]);
     }
 }

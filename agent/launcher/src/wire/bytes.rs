@@ -180,7 +180,7 @@ impl Writer<'_> {
         if let Some(setup) = &start.setup {
             self.bytes(&start.program);
             self.u32(SETUP_FORMAT);
-            self.bytes(&postcard::to_stdvec(setup).expect("all lengths are known"));
+            self.bytes(&postcard::to_vec(setup).expect("all lengths are known"));
         }
     }
 }

@@ -8,7 +8,7 @@ use netlink_packet_core::{
     DecodeError, DefaultNla, Emitable, NLM_F_DUMP, NetlinkDeserializable, NetlinkHeader,
     NetlinkSerializable, NlasIterator,
 };
-use netlink_sys::protocols::NETLINK_NETFILTER;
+use nix::libc::NETLINK_NETFILTER;
 
 use super::TABLE;
 use crate::netlink::Netlink;

@@ -55,6 +55,7 @@ pub(crate) fn with_tls(
     if ADDED.read().unwrap_or_else(PoisonError::into_inner).is_empty() && SYSTEM.0.is_empty() {
         return Err(format!("no CA certificates were found{}", SYSTEM.1));
     }
+    #[expect(deprecated, reason = "all of Meros uses `ring`: see `meros_runtime::tls::provider`")]
     let provider = Arc::new(ring::default_provider());
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()

@@ -185,7 +185,7 @@ mod tests {
             assert!(transaction.changes().len() <= 128 && bytes <= 4 << 20);
             let left = self
                 .left
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
             left.map_err(|_| StateError::LeaseEnded(None))?;
             self.memory.commit(transaction)
         }

@@ -22,7 +22,7 @@ pub(super) struct Agent {
     /// `None`: nothing is free.
     free: Option<FreeResources>,
     /// Resources allocated on this agent by client, offered ones included.
-    allocations: SmallVec<[(NodeIx, AgentResources); 2]>,
+    allocations: SmallVec<(NodeIx, AgentResources), 2>,
     /// The agent is connected and not deactivated by an operator.
     is_enabled: bool,
     /// There is no whitelist, or it contains the agent's host.

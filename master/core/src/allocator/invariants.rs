@@ -22,7 +22,7 @@ impl Allocator {
             cluster += &self.kinds.sum(agent.total());
             for (client, resources) in agent.allocations() {
                 if self.client(*client).is_none() {
-                    return Some(format!("{index:?}: nobody holds {:?}", &**resources));
+                    return Some(format!("{index:?}: nobody holds {:?}", **resources));
                 }
                 *holds.entry(*client).or_default() += resources.amounts();
             }

@@ -150,7 +150,7 @@ fn only_a_framework_without_a_principal_can_be_claimed() {
             stream,
             stream_id: StreamId::parse("s").expect("a valid id"),
             attempt: None,
-            framework_id: Some(scheduler.id.clone()),
+            framework_id: Some(scheduler.id),
             framework: Ok(spec_of(&framework_info(&[]))),
         })));
         assert_eq!(

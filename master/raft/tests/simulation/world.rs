@@ -210,7 +210,7 @@ impl World {
     /// Requests of clients and operators.
     fn wish(&mut self) {
         self.clients.act(self.now, &mut self.rng, &mut self.members, &mut self.checker);
-        let leader = self.members.values().filter_map(Member::leads).last();
+        let leader = self.members.values().filter_map(Member::leads).next_back();
         let Some(leader) = leader.filter(|_| self.chance(60)) else { return };
         let (fresh, other) = (self.members.len() as u64 + 1, self.any());
         let kind = match self.rng.random_range(0..7) {
@@ -253,7 +253,7 @@ impl World {
         for _ in 0..elections {
             self.step();
         }
-        let leader = self.members.values().filter_map(Member::leads).last();
+        let leader = self.members.values().filter_map(Member::leads).next_back();
         let leader = leader.expect("somebody leads once nothing goes wrong");
         let process = self.members.get_mut(&leader).and_then(|member| member.process.as_mut());
         let process = process.expect("it leads");

@@ -37,7 +37,7 @@ fn builds(cx: &Context) -> Markup {
         let image = job["description"].as_str()?.strip_prefix(BUILD_DESCRIPTION)?;
         let is_build =
             job["deleteAfterSeconds"].is_number() && cx.scope.includes_id(job["id"].as_str()?);
-        Some((image, job["status"].get("lastRun")?)).filter(|_| is_build)
+        is_build.then_some((image, job["status"].get("lastRun")?))
     });
     let table = cx.table("Builds", &["Image and output", "State", "Created", "User"]);
     table.or("No build is under way.").rows(all, |(image, run)| {

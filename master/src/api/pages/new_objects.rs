@@ -20,7 +20,7 @@ const LIFETIMES: &[(&str, &str)] = &[
 /// Adds the button for a new object of `kind`, if there is one and the user may use it.
 pub(super) fn offer(cx: &Context, page: Page, kind: &str) -> Page {
     let Some(kind) = kinds::ALL.iter().find(|it| it.name == kind) else { return page };
-    let namespace = Some(cx.scope.namespace()).filter(|_| kind.is_namespaced);
+    let namespace = kind.is_namespaced.then(|| cx.scope.namespace());
     let route = format!("/objects/{}/{{name}}", kind.plural);
     let route = url(&route, &Vec::from_iter(namespace.map(|it| ("namespace", it))));
     let choices = if kind.is_namespaced { cx.scope.open_choices() } else { &[] };

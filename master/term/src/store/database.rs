@@ -18,14 +18,15 @@ use meros_integrity::{CheckedDatabase, Damage, OpenError};
 use meros_master_store::{LeaseId, Limits, State, StoredRecord, Write};
 use meros_runtime::whole_file;
 use redb::{
-    Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition,
-    WriteTransaction,
+    Database, Durability, Legacy, ReadTransaction, ReadableDatabase, ReadableTable,
+    TableDefinition, WriteTransaction,
 };
 
 use crate::log::raft::StorageError;
 
 /// Namespace → owner, and the revision up to which the history was compacted.
-pub(super) const NAMESPACES: TableDefinition<'_, &str, (Option<&str>, u64)> =
+/// `Legacy` keeps the encoding of `redb` 4, which the releases wrote.
+pub(super) const NAMESPACES: TableDefinition<'_, &str, (Option<Legacy<&str>>, u64)> =
     TableDefinition::new("namespaces");
 /// Lease → namespace and time to live in milliseconds.
 const LEASES: TableDefinition<'_, u64, (&str, u64)> = TableDefinition::new("leases");
@@ -334,7 +335,7 @@ fn put_all(write: &WriteTransaction, writes: Vec<Write>) -> Result<(), redb::Err
 fn stored_records(
     read: &ReadTransaction,
 ) -> Result<impl Iterator<Item = Result<StoredRecord, redb::Error>> + use<>, redb::Error> {
-    let namespaces = read.open_table(NAMESPACES)?.range::<&str>(..)?.map(|entry| {
+    let namespaces = read.open_table(NAMESPACES)?.range_owned(..)?.map(|entry| {
         let (name, value) = entry?;
         let (owner, compacted) = value.value();
         Ok(StoredRecord::Namespace {
@@ -343,13 +344,13 @@ fn stored_records(
             compacted,
         })
     });
-    let leases = read.open_table(LEASES)?.range::<u64>(..)?.map(|entry| {
+    let leases = read.open_table(LEASES)?.range_owned(..)?.map(|entry| {
         let (lease, value) = entry?;
         let (namespace, ttl) = value.value();
         let (lease, ttl) = (LeaseId(lease.value()), Duration::from_millis(ttl));
         Ok(StoredRecord::Lease { lease, namespace: namespace.into(), ttl })
     });
-    let rows = read.open_table(ROWS)?.range::<(&str, &str, u64)>(..)?.map(|entry| {
+    let rows = read.open_table(ROWS)?.range_owned(..)?.map(|entry| {
         let (at, value) = entry?;
         let ((namespace, key, revision), (length, lease)) = (at.value(), value.value());
         Ok(StoredRecord::Row {
@@ -360,7 +361,7 @@ fn stored_records(
             lease: lease.map(LeaseId),
         })
     });
-    let revisions = read.open_table(REVISIONS)?.range::<(&str, u64)>(..)?.map(|entry| {
+    let revisions = read.open_table(REVISIONS)?.range_owned(..)?.map(|entry| {
         let (at, value) = entry?;
         let (namespace, revision) = at.value();
         Ok(StoredRecord::Revision { namespace: namespace.into(), revision, id: value.value().0 })

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use meros_proto::state::{Changed, ListRequest, ListResponse, Row, WatchResponse};
-use redb::{ReadOnlyTable, ReadTransaction};
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable as _};
 
 use super::database::{self, NAMESPACES, NUMBERS, REVISION, REVISIONS, ROWS, RowKey, VALUES};
 
@@ -53,7 +53,7 @@ impl<'a> View<'a> {
         revision: u64,
     ) -> Result<Self, ReadError> {
         let latest = transaction.open_table(NUMBERS)?.get(REVISION)?.map_or(0, |at| at.value());
-        let known = transaction.open_table(NAMESPACES)?.get(namespace)?;
+        let known = transaction.open_table(NAMESPACES)?.get_owned(namespace)?;
         let known = known.as_ref().map(|known| known.value());
         let (owner, compacted) = known.unwrap_or_default();
         if let (Some(owner), Some(principal)) = (owner, principal)

@@ -19,8 +19,8 @@ pub enum FileError {
 
 impl History {
     pub fn encode(&self) -> Vec<u8> {
-        let head = [NAME, &[FORMAT]].concat();
-        let mut bytes = postcard::to_extend(self, head).expect("all lengths are known");
+        let mut bytes = [NAME, &[FORMAT]].concat();
+        postcard::to_extend(self, &mut bytes).expect("all lengths are known");
         let ledger = (LEDGER_FORMAT, Vec::from_iter(self.ledger.lines()));
         if !ledger.1.is_empty() {
             serde_json::to_writer(&mut bytes, &ledger).expect("it has no maps");

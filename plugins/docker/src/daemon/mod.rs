@@ -26,7 +26,7 @@ pub(crate) use presence::DaemonInfo;
 pub(crate) use streams::{Conversation, Frames};
 
 /// bollard counts its own limit until the head of an answer, which comes late for some requests. Ours are below.
-const BOLLARD_LIMIT_SECS: u64 = 3_600;
+const BOLLARD_LIMIT: Duration = Duration::from_hours(1);
 
 /// One daemon, behind its socket.
 #[derive(Debug)]
@@ -74,9 +74,9 @@ impl Daemon {
         if let Some(client) = self.client.get() {
             return Ok(client.clone());
         }
-        let socket = self.socket.to_string_lossy();
-        let client =
-            Docker::connect_with_unix(&socket, BOLLARD_LIMIT_SECS, bollard::API_DEFAULT_VERSION)?;
+        // Made this way, it names no version of the API, so each daemon answers in its own.
+        let client = Docker::connect_with_host(&format!("unix://{}", self.socket.display()))?;
+        let client = client.with_timeout(BOLLARD_LIMIT);
         Ok(self.client.get_or_init(|| client).clone())
     }
 

@@ -8,13 +8,14 @@ use bollard::errors::Error;
 use bollard::exec::{CreateExecOptions, ResizeExecOptions};
 use bollard::models::{
     ContainerInspectResponse, ContainerStatsResponse, ContainerSummary, ContainerUpdateBody,
-    EndpointSettings, EventMessage, ExecInspectResponse, ImageConfig, NetworkConnectRequest,
+    EndpointSettings, EventMessage, ExecInspectResponse, ImageConfig, ImageInspect,
+    NetworkConnectRequest,
 };
 use bollard::query_parameters::{
     CreateContainerOptions, CreateImageOptions, DownloadFromContainerOptions, EventsOptions,
-    ImportImageOptions, KillContainerOptions, ListContainersOptions, LogsOptions,
-    RemoveContainerOptions, RemoveImageOptions, ResizeContainerTTYOptions, StatsOptions,
-    StopContainerOptions, WaitContainerOptions,
+    ImportImageOptions, InspectImageOptions, KillContainerOptions, ListContainersOptions,
+    LogsOptions, RemoveContainerOptions, RemoveImageOptions, ResizeContainerTTYOptions,
+    StatsOptions, StopContainerOptions, WaitContainerOptions,
 };
 use futures_util::stream::{self, BoxStream, StreamExt};
 use futures_util::{Stream, TryStreamExt};
@@ -77,8 +78,13 @@ impl Daemon {
 
     /// Is refused if the daemon lacks the image.
     pub(crate) async fn image_config(&self, name: &str) -> Result<ImageConfig, Failure> {
-        let found = self.ask(self.limit, |docker| async move { docker.inspect_image(name).await });
-        Ok(found.await?.config.unwrap_or_default())
+        Ok(self.inspect_image(name).await?.config.unwrap_or_default())
+    }
+
+    async fn inspect_image(&self, name: &str) -> Result<ImageInspect, Failure> {
+        let options = None::<InspectImageOptions>;
+        self.ask(self.limit, |docker| async move { docker.inspect_image(name, options).await })
+            .await
     }
 
     pub(crate) async fn start(&self, name: &str) -> Result<(), Failure> {
@@ -87,6 +93,7 @@ impl Daemon {
             |docker| async move { docker.start_container(name, None).await },
         )
         .await
+        .map(drop)
     }
 
     pub(crate) async fn inspect(&self, name: &str) -> Result<ContainerInspectResponse, Failure> {
@@ -112,8 +119,7 @@ impl Daemon {
 
     /// The diff ids of an image. Is refused if the daemon lacks it.
     pub(crate) async fn image_layers(&self, name: &str) -> Result<Vec<String>, Failure> {
-        let image = self.ask(self.limit, |docker| async move { docker.inspect_image(name).await });
-        Ok(image.await?.root_fs.and_then(|it| it.layers).unwrap_or_default())
+        Ok(self.inspect_image(name).await?.root_fs.and_then(|it| it.layers).unwrap_or_default())
     }
 
     pub(crate) async fn remove_image(&self, name: &str) -> Result<(), Failure> {
@@ -171,6 +177,7 @@ impl Daemon {
         let limit = self.long_limit() + grace;
         self.ask(limit, |docker| async move { docker.stop_container(name, Some(options)).await })
             .await
+            .map(drop)
     }
 
     /// Removes a container and the volumes that end with it, even if it runs.

@@ -62,7 +62,7 @@ pub(super) fn unreadable(error: io::Error) -> io::Error {
 pub(super) fn write(out: &mut dyn Write, message: &impl Serialize) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(128);
     bytes.extend([0; 4]);
-    let mut bytes = postcard::to_extend(message, bytes).map_err(io::Error::other)?;
+    postcard::to_extend(message, &mut bytes).map_err(io::Error::other)?;
     let length = checked(u32::try_from(bytes.len() - 4).unwrap_or(u32::MAX))?;
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     out.write_all(&bytes).map_err(broken)

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
-use rustls::crypto::{CryptoProvider, ring as provider};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -332,7 +332,7 @@ impl fmt::Debug for Identity {
 
 /// Prefers SHA-256, for which processors have instructions, to SHA-384.
 pub(super) fn crypto() -> Arc<CryptoProvider> {
-    let mut provider = provider::default_provider();
+    let mut provider = super::provider();
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != PREFERRED);
     Arc::new(provider)
 }

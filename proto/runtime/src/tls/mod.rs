@@ -26,3 +26,12 @@ pub mod token;
 mod party;
 mod tickets;
 pub use party::Party;
+
+/// The algorithms of all TLS connections.
+///
+/// They are `ring`'s, which has no post-quantum key exchange. The provider that has one adds a large C library to
+/// each build and to the binary.
+#[expect(deprecated, reason = "rustls deprecates `ring` for that lack")]
+pub fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

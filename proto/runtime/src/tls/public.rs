@@ -49,7 +49,7 @@ impl Trust {
 
     /// Encrypts, but doesn't authenticate the server.
     pub fn everyone() -> Self {
-        let provider = Arc::new(crypto::ring::default_provider());
+        let provider = Arc::new(super::provider());
         Self { roots: None, digests: HashSet::new(), provider }
     }
 

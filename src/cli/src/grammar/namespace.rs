@@ -81,7 +81,7 @@ fn add_option(command: Command) -> Command {
     }
     let option = Arg::new(OPTION)
         .long(OPTION)
-        .short(Some('n').filter(|_| !counts_lines(&command)))
+        .short((!counts_lines(&command)).then_some('n'))
         .global(true)
         .value_name("NAME")
         .display_order(899)

@@ -16,7 +16,10 @@ pub(super) async fn run(count: u32, lab: &Lab, report: &mut Report) -> anyhow::R
     let mut roots = RootCertStore::empty();
     roots.add(lab.certificate.chain[0].clone().into())?;
     let tls = TlsConnector::from(Arc::new(
-        ClientConfig::builder().with_root_certificates(roots).with_no_client_auth(),
+        ClientConfig::builder_with_provider(meros_runtime::tls::provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth(),
     ));
     for (name, tls) in [("idle_plain_to_haproxy", None), ("idle_tls_to_haproxy", Some(&tls))] {
         let [own_start, own] = mebibytes(lab.meros(1).await?.0, count, tls).await?;

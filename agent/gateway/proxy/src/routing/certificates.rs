@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meros_link::gateway::{Certificate, Challenge, Update};
 use rustls::ServerConfig;
-use rustls::crypto::ring::{Ticketer, default_provider, sign};
+use rustls::crypto::ring::{Ticketer, sign};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -43,7 +43,9 @@ pub(super) struct Changes {
 struct Resolver(Arc<Routing>);
 
 pub(crate) fn server_config(routing: Arc<Routing>) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    #[expect(deprecated, reason = "all of Meros uses `ring`: see `meros_runtime::tls::provider`")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Resolver(routing)));

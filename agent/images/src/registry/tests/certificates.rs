@@ -45,10 +45,18 @@ impl Identity {
         let verifier = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |authority| {
             let mut roots = RootCertStore::empty();
             roots.add(authority.certificate.clone()).expect("a certificate");
-            WebPkiClientVerifier::builder(Arc::new(roots)).build().expect("it has a root")
+            WebPkiClientVerifier::builder_with_provider(
+                Arc::new(roots),
+                meros_runtime::tls::provider().into(),
+            )
+            .build()
+            .expect("it has a root")
         });
         let key = PrivatePkcs8KeyDer::from(self.key.serialize_der()).into();
-        let config = ServerConfig::builder().with_client_cert_verifier(verifier);
+        let config = ServerConfig::builder_with_provider(meros_runtime::tls::provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("it has suites for both versions")
+            .with_client_cert_verifier(verifier);
         Some(config.with_single_cert(vec![self.certificate.clone()], key).expect("its key"))
     }
 
@@ -135,8 +143,11 @@ async fn an_insecure_registry_needs_no_valid_certificate_and_no_tls() {
     let key = PrivatePkcs8KeyDer::from(KeyPair::generate().expect("a key").serialize_der());
     let key = any_supported_type(&key.into()).expect("a usual key");
     let unreadable = SingleCertAndKey::from(CertifiedKey::new(vec![vec![1, 2].into()], key));
-    let unreadable =
-        ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(unreadable));
+    let unreadable = ServerConfig::builder_with_provider(meros_runtime::tls::provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("it has suites for both versions")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(unreadable));
     for (tls, reason) in [
         (Some(unreadable), "invalid peer certificate"),
         (invalid, "invalid peer certificate"),

@@ -13,7 +13,7 @@ use netlink_packet_wireguard::{
     WireguardAttribute as Attribute, WireguardCmd, WireguardMessage, WireguardPeer,
     WireguardPeerAttribute as OfPeer, WireguardPeerFlags,
 };
-use netlink_sys::protocols::NETLINK_GENERIC;
+use nix::libc::NETLINK_GENERIC;
 
 use super::settings::{KEEPALIVE_SECONDS, PeerSettings, Setting, Status};
 use crate::netlink::Netlink;

@@ -24,7 +24,7 @@ fn a_crash_in_any_round_of_a_pipeline_changes_no_result() {
             json!({"id": "b", "schedules": once, "retry": {"limit": 1, "delaySeconds": 1}}),
             json!({"id": "c", "after": {"jobs": ["a", "b"]}}),
         ]);
-        let mut seen = BTreeSet::from([b'c']);
+        let mut seen = BTreeSet::from(*b"c");
         for round in 0..100 {
             for task in world.running().into_iter().filter(|_| round % 4 == 0) {
                 world.exit(&task, if seen.insert(task.as_str().as_bytes()[0]) { 3 } else { 0 });

@@ -112,7 +112,7 @@ impl Ledger {
         // A claim doesn't say which copy of its agent a task has.
         let is_live_rival = |found: &&Found| **found != chosen && !found.copy.is_retired;
         let has_rival = candidates.iter().filter(is_live_rival).any(|it| it.agent == chosen.agent);
-        check_unused(&volume.status, Some(&*chosen.agent.disk).filter(|_| !has_rival))?;
+        check_unused(&volume.status, (!has_rival).then_some(&*chosen.agent.disk))?;
         let is_marked = chosen.copy.is_retired || chosen.copy.sealed_for.is_some();
         match volume.status.names(&chosen) && !is_marked {
             true => self.keep_own_copy(),

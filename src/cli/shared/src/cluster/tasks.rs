@@ -161,7 +161,7 @@ pub fn job_of(task: &str) -> Option<(&str, u64)> {
     // Metronome's: the time in 14 digits, and the end of the run's number.
     let (job, run) = task.rsplit_once('.')?.0.rsplit_once('_')?;
     let (time, run) = run.split_at_checked(14).filter(|(_, run)| run.len() == 5)?;
-    Some((job, u64::from_str_radix(run, 16).ok()?)).filter(|_| is_number(&time))
+    is_number(&time).then_some((job, u64::from_str_radix(run, 16).ok()?))
 }
 
 /// Distinguishes the instances of an app: `web.instance-1c4b19db-431f-...` is `web.1c4b19db`.
