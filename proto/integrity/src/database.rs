@@ -8,13 +8,15 @@
 
 use std::fs::{File, TryLockError};
 use std::io;
+use std::ops::Bound::Unbounded;
 use std::ops::Deref;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use redb::{Database, DatabaseError, StorageError};
+use redb::backends::FileBackend;
+use redb::{Database, DatabaseError, StorageBackend as _, StorageError};
 
 use crate::Damage;
 use crate::checked_file::CheckedFile;
@@ -53,6 +55,11 @@ impl CheckedDatabase {
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let file = options.open(path).map_err(failed)?;
+        // A plain `redb` 5 locks ranges of the file. Ours, and `redb` 4 in the releases, lock all of it.
+        let ranges = FileBackend::new(file.try_clone().map_err(failed)?);
+        if ranges.query_lock_range(Unbounded, Unbounded).is_ok_and(|is_locked| is_locked) {
+            return Err(OpenError::InUse);
+        }
         match file.try_lock() {
             Err(TryLockError::WouldBlock) => return Err(OpenError::InUse),
             Err(TryLockError::Error(error)) if error.kind() != io::ErrorKind::Unsupported => {
@@ -193,6 +200,18 @@ mod tests {
             put(&database, 200..201).unwrap_err();
             assert!(matches!(open(&path), Err(OpenError::Damaged(_))));
         }
+    }
+
+    #[test]
+    fn it_and_a_release_that_locks_the_whole_file_exclude_each_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("rows");
+        let checked = open(&path).unwrap();
+        let release = File::open(&path).unwrap();
+        assert!(matches!(release.try_lock(), Err(TryLockError::WouldBlock)));
+        drop(checked);
+        release.try_lock().unwrap();
+        assert!(matches!(open(&path), Err(OpenError::InUse)));
     }
 
     #[test]
