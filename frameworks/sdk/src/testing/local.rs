@@ -196,8 +196,12 @@ fn command(program: &OsStr, folder: &Path, master: Option<&str>) -> Command {
 }
 
 fn binary() -> OsString {
-    let beside = || Some(env::current_exe().ok()?.parent()?.with_file_name("meros"));
-    let beside = || beside().filter(|it| it.is_file()).map(OsString::from);
+    // Cargo puts a test into `build/PACKAGE/HASH/out`, below the folder with the programs.
+    let beside = || {
+        let test = env::current_exe().ok()?;
+        let mut candidates = test.ancestors().skip(2).take(4).map(|it| it.join("meros"));
+        candidates.find(|it| it.is_file()).map(OsString::from)
+    };
     env::var_os("MEROS_BINARY").or_else(beside).unwrap_or("meros".into())
 }
 
