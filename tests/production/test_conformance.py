@@ -14,13 +14,14 @@ from test_setup import meros
 
 CONFORMANCE = ROOT / "tests/conformance"
 PYTHON = f"{os.environ['MEROS_TEST_OLD_CLIENTS']} -B"
-NODE = f"env NODE_PATH={os.environ.get('MEROS_TEST_NODE_PATH')} node"
+NODE_PATH = os.environ.get("MEROS_TEST_NODE_PATH")
+NODE = f"env NODE_PATH={NODE_PATH} {NODE_PATH}/../node/bin/node"
 EXECUTOR = shlex.quote(f"{PYTHON} {CONFORMANCE}/pymesos/executor.py")
 AGENT_FLAGS = "--agent-flag attributes=rack:a --agent-flag 'resources=cpus:4;mem:2048;disk:4096'"
 
 
 def program(suite):
-    built = [it for it in Path(MEROS).parent.glob(f"deps/{suite}-*") if not it.suffix]
+    built = [it for it in Path(MEROS).parent.glob(f"build/meros/*/out/{suite}-*") if not it.suffix]
     return max(built, key=lambda it: it.stat().st_mtime)
 
 
