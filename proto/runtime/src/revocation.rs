@@ -15,13 +15,13 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Frame};
 use meros_proto::error_code::ErrorCode;
 use tokio::sync::broadcast;
 use tokio::time::timeout;
 
-use crate::client::role::Body as BoxedBody;
 use crate::http::with_code;
 use crate::server::{Answer, BoxError};
 
@@ -31,6 +31,7 @@ const INTERRUPTED: &str = "The credential has to be checked again";
 /// A request that has missed more revocations than this is ended too.
 const MISSED_MAX: usize = 256;
 
+type BoxedBody = UnsyncBoxBody<Bytes, BoxError>;
 type IsAffected = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 #[derive(Clone, Copy)]
