@@ -55,8 +55,13 @@ pub(crate) fn with_tls(
     if ADDED.read().unwrap_or_else(PoisonError::into_inner).is_empty() && SYSTEM.0.is_empty() {
         return Err(format!("no CA certificates were found{}", SYSTEM.1));
     }
-    #[expect(deprecated, reason = "all of Meros uses `ring`: see `meros_runtime::tls::provider`")]
-    let provider = Arc::new(ring::default_provider());
+    #[expect(
+        deprecated,
+        reason = "this and the order of groups are as in `meros_runtime::tls::provider`"
+    )]
+    let mut provider = ring::default_provider();
+    provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
+    let provider = Arc::new(provider);
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

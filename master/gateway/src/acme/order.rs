@@ -124,7 +124,8 @@ fn answer_to(challenge: &ChallengeHandle<'_>, order: &Order) -> Result<Challenge
 fn new_key(domain: &str) -> Result<(CertificateParams, KeyPair), Error> {
     Ok((
         CertificateParams::new([domain.to_owned()]).map_err(other)?,
-        KeyPair::generate().map_err(other)?,
+        // With P-384, the default, each of the gateway's handshakes would take many times as long.
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(other)?,
     ))
 }
 

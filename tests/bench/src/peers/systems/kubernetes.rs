@@ -88,11 +88,13 @@ fn write_credentials() -> anyhow::Result<()> {
     let pem = |label: &str, der: &[u8]| {
         format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
     };
-    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
-    let certificate = pem("CERTIFICATE", identity.cert.der());
+    // The curve of Meros's certificates.
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let certificate = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])?.self_signed(&key)?;
+    let certificate = pem("CERTIFICATE", certificate.der());
     trust_authorities(certificate.as_bytes()).map_err(anyhow::Error::msg)?;
     fs::write("certificate.pem", certificate)?;
-    fs::write("key.pem", pem("PRIVATE KEY", identity.signing_key.serialized_der()))?;
+    fs::write("key.pem", pem("PRIVATE KEY", key.serialized_der()))?;
     fs::write("tokens.csv", format!("{TOKEN},admin,admin,system:masters\n"))?;
     let cluster = json!({"server": SERVER, "certificate-authority": "certificate.pem"});
     let config = json!({
