@@ -1,5 +1,7 @@
 //! Where every input goes, and what ends a batch.
 
+use std::sync::Arc;
+
 use meros_proto::machine::Core;
 use meros_proto::time::{Mono, Now};
 
@@ -17,7 +19,7 @@ impl Core for Marathon {
     type Effect = Effect;
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Out) {
-        if !matches!(input, Input::View { .. } | Input::Space { .. }) {
+        if !matches!(input, Input::View { .. } | Input::ViewOfApp { .. } | Input::Space { .. }) {
             self.snapshot = None;
         }
         match input {
@@ -47,6 +49,10 @@ impl Core for Marathon {
             }
             Input::Relocations { reply, agent } => {
                 let answer = Answer::Relocations(self.relocations(now, &agent));
+                out.effect(Effect::Reply { to: reply, answer });
+            }
+            Input::ViewOfApp { reply, app } => {
+                let answer = Answer::View(Arc::new(self.view(now).only_with_instances_of(app)));
                 out.effect(Effect::Reply { to: reply, answer });
             }
             Input::View { reply } => {

@@ -83,6 +83,13 @@ pub enum Input {
         /// That agent.
         agent: meros_proto::ids::AgentId,
     },
+    /// Requests a snapshot that has the instances of only one app. While it is read, changes of others copy nothing.
+    ViewOfApp {
+        /// Who waits for [`Answer::View`](crate::output::Answer::View).
+        reply: ReplyTo,
+        /// The app, which needn't exist.
+        app: PathId,
+    },
     /// Requests a snapshot.
     View {
         /// Who waits for [`Answer::View`](crate::output::Answer::View).

@@ -74,6 +74,11 @@ pub struct View {
 }
 
 impl View {
+    pub(crate) fn only_with_instances_of(&self, app: PathId) -> Self {
+        let own = self.instances.get(&app).cloned().map(|instances| (app, instances));
+        Self { instances: Arc::new(BTreeMap::from_iter(own)), ..self.clone() }
+    }
+
     /// The instances of an app, in the order of their ids.
     pub fn instances_of(&self, app: &PathId) -> impl Iterator<Item = &Arc<Instance>> + use<'_> {
         self.instances.get(app).into_iter().flat_map(|instances| instances.values())

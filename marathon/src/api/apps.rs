@@ -112,14 +112,14 @@ pub(crate) async fn list_group(
 /// GET `/v2/apps/{id}`
 pub(crate) async fn one(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
     let embed = Embed::ONE.and(&request.query);
-    let view = api.view().await?;
+    let view = api.view_of_app(id).await?;
     let app = known_app(api, &view, &request.caller, id)?;
     Ok(Reply::ok(&One { app: AppInfoView::new(&view, app, embed, api.term.now()) }))
 }
 
 /// GET `/v2/apps/{id}/tasks`
 pub(crate) async fn tasks(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
-    let view = api.view().await?;
+    let view = api.view_of_app(id).await?;
     let app = known_app(api, &view, &request.caller, id)?;
     let instances = view.serving_instances_of(&app.id);
     Ok(Reply::ok(&Tasks {
@@ -148,7 +148,7 @@ pub(crate) async fn group_tasks(
 
 /// GET `/v2/apps/{id}/versions`: the newest first, since clients slice the list.
 pub(crate) async fn versions(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
-    let view = api.view().await?;
+    let view = api.view_of_app(id).await?;
     let app = known_app(api, &view, &request.caller, id)?;
     let kept = view.versions.get(&app.id);
     let versions = kept.map(|kept| kept.keys().rev().collect()).unwrap_or_default();
@@ -162,7 +162,7 @@ pub(crate) async fn version(
     id: &str,
     version: &str,
 ) -> Result<Reply, ApiError> {
-    let view = api.view().await?;
+    let view = api.view_of_app(id).await?;
     let app = known_app(api, &view, &request.caller, id)?;
     let spec = Version::parse(version).and_then(|version| view.app_version(&app.id, version));
     let spec = spec.ok_or_else(|| no_version(id, version))?;

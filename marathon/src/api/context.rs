@@ -64,6 +64,18 @@ impl Api {
         }
     }
 
+    /// A snapshot without the instances of other apps than `id`.
+    ///
+    /// # Errors
+    /// As [`app_id`], and 503 when the core is overloaded or stopping.
+    pub(crate) async fn view_of_app(&self, id: &str) -> Result<Arc<View>, ApiError> {
+        let app = app_id(id)?;
+        match self.ask(|reply| Input::ViewOfApp { reply, app }).await? {
+            Answer::View(view) => Ok(view),
+            _ => Err(unexpected_answer()),
+        }
+    }
+
     /// What a namespace uses of the store, if it exists.
     ///
     /// # Errors

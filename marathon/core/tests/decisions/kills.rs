@@ -205,3 +205,16 @@ fn a_huge_removal_takes_several_rounds() {
     world.run_until_deployed();
     assert!(names.iter().all(|name| world.running(name).is_empty()));
 }
+
+#[test]
+fn a_reader_of_one_app_holds_no_instances_of_others() {
+    let mut world = World::with(1, 4, |_| {});
+    world.put(app("/a", 2)).unwrap();
+    world.put(app("/b", 3)).unwrap();
+    world.run_until_deployed();
+    let answer = world.ask(|reply| Input::ViewOfApp { reply, app: id("/a") });
+    let Answer::View(view) = answer else { panic!("{answer:?}") };
+    assert_eq!(view.instances_of(&id("/a")).count(), 2);
+    assert_eq!(Vec::from_iter(view.instances.keys()), [&id("/a")]);
+    assert_eq!(world.view().instances_of(&id("/b")).count(), 3);
+}
