@@ -11,6 +11,8 @@
 //! - Update: each wave asks for offers anew. If Marathon can't serve a wave from the sample of agents within a second,
 //!   all are offered, each with about 100 ranges of free ports.
 //! - Failover: all agents shake hands and report their tasks at once, and both remaining masters rebuild their endpoints.
+//! - Removal: about ten threads are ready to run on two cores, and a request passes the leader and Marathon's core. Most
+//!   slow answers are about 15 s apart, as the surveys of usage are. The slowest comes right after the group's deletion.
 //!
 //! The removal pauses for half a minute while the process of the simulated agents rewrites their common log. A start of
 //! a million has like pauses.
