@@ -33,6 +33,14 @@ struct Probe {
     is_any_open: bool,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Port {
+    Open,
+    Closed,
+    /// Behind a firewall, or its container is just being removed.
+    Unreachable,
+}
+
 /// Waits until each app without a health check listens on one of its ports, since only then does its address answer.
 ///
 /// # Errors
@@ -101,11 +109,12 @@ async fn probe(marathon: &Api, app: &Value) -> Probe {
         let Some(outer) = outer.as_u64().and_then(|it| u16::try_from(it).ok()) else { continue };
         let mapped = port["containerPort"].as_u64().filter(|it| *it != 0);
         let host = host.to_owned();
-        probes.spawn(async move { is_closed(&host, outer).await.then_some((mapped, outer)) });
+        probes.spawn(async move { (try_port(&host, outer).await, (mapped, outer)) });
     }
     let results = probes.join_all().await;
-    let is_any_open = results.iter().any(Option::is_none);
-    let mut closed = Vec::from_iter(results.into_iter().flatten());
+    let is_any_open = results.iter().any(|it| it.0 == Port::Open);
+    let mut closed =
+        Vec::from_iter(results.iter().filter(|it| it.0 == Port::Closed).map(|it| it.1));
     closed.sort_unstable();
     Probe { closed, is_any_open }
 }
@@ -125,13 +134,14 @@ fn warn(id: &str, app: &Value, probe: &Probe) {
     }
 }
 
-async fn is_closed(host: &str, port: u16) -> bool {
+async fn try_port(host: &str, port: u16) -> Port {
     match timeout(CONNECT_LIMIT, TcpStream::connect((host, port))).await {
-        Ok(Ok(stream)) => {
-            matches!(timeout(CLOSE_LIMIT, stream.peek(&mut [0])).await, Ok(Ok(0) | Err(_)))
-        }
-        Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
-        Err(_) => false,
+        Ok(Ok(stream)) => match timeout(CLOSE_LIMIT, stream.peek(&mut [0])).await {
+            Ok(Ok(0) | Err(_)) => Port::Closed,
+            _ => Port::Open,
+        },
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Port::Closed,
+        _ => Port::Unreachable,
     }
 }
 
@@ -143,4 +153,23 @@ fn host_of(address: &str) -> &str {
 
 fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_port_that_drops_packets_is_not_open() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let port = socket.local_addr().unwrap().port();
+        assert_eq!(try_port("127.0.0.1", port).await, Port::Closed);
+        // One connection fills the queue. The kernel drops the packets of the next.
+        let _listener = socket.listen(0).unwrap();
+        assert_eq!(try_port("127.0.0.1", port).await, Port::Open);
+        assert_eq!(try_port("127.0.0.1", port).await, Port::Unreachable);
+    }
 }
