@@ -233,7 +233,9 @@ async fn jobs_and_runs_of_any_release_are_found_again() {
         for (path, answer) in answers {
             let mut found = batch.api.get(path).await;
             // Runs have this further field since 0.4.0.
-            found.as_object_mut().and_then(|it| it.remove("definition"));
+            if answer.get("definition").is_none() {
+                found.as_object_mut().and_then(|it| it.remove("definition"));
+            }
             assert_eq!(found, *answer, "{path}");
             compared += 1;
         }
