@@ -1,8 +1,10 @@
 # Rewrites the output of `cargo test -- --show-output`, so that a test that printed `skipped: REASON` counts as ignored
 # and is named in a line `skipped: REASON (TEST)`. Other output of tests that passed is dropped.
+# Fails if fewer than `least` tests were run.
 /^successes:$/ { in_successes = 1; next }
 /^failures:$/ { in_successes = 0 }
 /^test result: / {
+    run += $4 + $6
     $4 -= skipped
     $8 += skipped
     in_successes = skipped = 0
@@ -14,3 +16,9 @@ in_successes && /^skipped: / && !is_counted {
     skipped++
 }
 !in_successes { print; fflush() }
+END {
+    if (run < least) {
+        print "only " run + 0 " tests were found, and there should be at least " least
+        exit 1
+    }
+}
