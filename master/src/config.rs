@@ -240,7 +240,7 @@ impl TryFrom<Flags> for Config {
             registry_max_agent_age: flags.registry_max_agent_age,
             registry_max_agent_count: flags.registry_max_agent_count,
             offer_timeout: flags.offer_timeout,
-            silence_timeout: flags.silence_timeout.filter(|it| !it.is_zero()),
+            silence_timeout: Some(flags.silence_timeout).filter(|timeout| !timeout.is_zero()),
             min_allocatable: quantities(&flags.min_allocatable_resources)?,
             filter_gpu_resources: flags.filter_gpu_resources,
             whitelist: flags.whitelist.clone().filter(|path| path.as_os_str() != "*"),
@@ -295,7 +295,7 @@ fn texts(flags: &Flags) -> BTreeMap<String, String> {
         ("registry_max_agent_age", Some(secs(flags.registry_max_agent_age))),
         ("registry_max_agent_count", Some(flags.registry_max_agent_count.to_string())),
         ("offer_timeout", flags.offer_timeout.map(secs)),
-        ("silence_timeout", flags.silence_timeout.map(secs)),
+        ("silence_timeout", Some(secs(flags.silence_timeout))),
         ("min_allocatable_resources", Some(flags.min_allocatable_resources.clone())),
         ("whitelist", flags.whitelist.as_ref().map(|path| path.display().to_string())),
         (

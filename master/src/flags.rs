@@ -212,10 +212,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_OFFER_TIMEOUT", value_name = "TIME", value_parser = duration)]
     pub offer_timeout: Option<Duration>,
 
-    /// Time after which a framework that answers none of its offers loses them, and then gets only brief ones until
-    /// it answers. `meros init` and `meros dev` set 10secs; 0secs turns it off.
-    #[arg(long, env = "MEROS_SILENCE_TIMEOUT", value_name = "TIME", value_parser = duration)]
-    pub silence_timeout: Option<Duration>,
+    /// Time after which a framework that answers none of its offers loses them to another one that wants them. It
+    /// then gets only brief ones until it answers. 0secs turns it off.
+    #[arg(long, env = "MEROS_SILENCE_TIMEOUT", value_name = "TIME", default_value = "10secs", value_parser = duration)]
+    pub silence_timeout: Duration,
 
     /// Minimum resources of an offer: at least one of these sets, such as `cpus:0.01|mem:32`.
     #[arg(
@@ -355,7 +355,7 @@ impl Default for Flags {
             registry_max_agent_age: Duration::from_hours(14 * 24),
             registry_max_agent_count: 102_400,
             offer_timeout: None,
-            silence_timeout: None,
+            silence_timeout: Duration::from_secs(10),
             min_allocatable_resources: "cpus:0.01|mem:32".to_owned(),
             whitelist: None,
             fair_sharing_excluded_resource_names: Vec::new(),

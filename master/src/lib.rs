@@ -58,6 +58,3 @@ pub use meros_runtime::server::Bound;
 pub use paths::has_endpoint;
 pub use run::{RunError, run};
 pub use standalone_log::StandaloneLog;
-
-/// The `--silence-timeout` of new clusters: twice as long as the SDK keeps an offer.
-pub const USUAL_SILENCE_TIMEOUT: &str = "10secs";

@@ -241,7 +241,6 @@ async fn start_master(plan: &Plan, group: &mut Group) -> Result<SocketAddr, Fail
         ("--hostname", "127.0.0.1".to_owned()),
         ("--port", plan.master_port.to_string()),
         ("--work-dir", text(&plan.work_dir.join("master"))),
-        ("--silence-timeout", meros_master::USUAL_SILENCE_TIMEOUT.to_owned()),
     ];
     if let Networks::On { pool, .. } = &plan.networks {
         given.push(("--network-pool", pool.clone()));

@@ -193,6 +193,7 @@ impl Master {
             Timer::Heartbeat(framework) => self.heartbeat(now, framework, out),
             Timer::Failover(framework) => self.failover_timed_out(now, framework, out),
             Timer::Silence(framework) => self.check_silence(now, framework, out),
+            Timer::Reminder(framework) => self.remind_of_offers(framework, out),
             Timer::Ping(agent) => self.ping(now, agent, out),
             Timer::Reconnect(agent) => self.lose_uncheckpointed_tasks(now, agent, out),
             Timer::InverseOffer(agent, framework) => {

@@ -15,6 +15,8 @@ pub(crate) enum Timer {
     Failover(FrameworkIx),
     /// A connected framework has to have answered its offers, or its pause ends.
     Silence(FrameworkIx),
+    /// An additional heartbeat, after offers.
+    Reminder(FrameworkIx),
     /// The next ping of an agent, which also detects missed ones.
     Ping(AgentIx),
     /// The time that a disconnected agent has to reconnect before tasks without checkpointing are

@@ -238,9 +238,6 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
             own.set(name, value.to_string());
         }
     };
-    if role == Role::Master && found.ran_as.is_none() {
-        prefer("SILENCE_TIMEOUT", &meros_master::USUAL_SILENCE_TIMEOUT);
-    }
     if role == Role::Agent {
         // A converted agent gains `node.role`.
         prefer("RECONFIGURATION_POLICY", &"additive");

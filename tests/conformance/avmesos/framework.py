@@ -1,7 +1,8 @@
 """Runs commands through avmesos, which Airflow's Mesos provider uses.
 
 Runs under `../cluster with`. Exits with 0 if everything behaves as in Mesos, and otherwise prints the difference.
-The library processes an event when the next one begins: without others, that is a heartbeat.
+The library processes an event when the next one begins: without others, that is a heartbeat. Offers have to
+arrive without any help, also beside a framework that wants them too.
 """
 
 import getpass
@@ -17,11 +18,11 @@ NUDGE_EACH = 0.2
 
 
 class Conversation:
-    def __init__(self):
+    def __init__(self, name="avmesos"):
         self.events = queue.Queue()
         self.offers = []
         self.client = MesosClient(
-            ["http://" + os.environ["MASTER"]], frameworkName="avmesos", frameworkUser=getpass.getuser()
+            ["http://" + os.environ["MASTER"]], frameworkName=name, frameworkUser=getpass.getuser()
         )
         self.client.set_failover_timeout(1000)
         for kind in (MesosClient.SUBSCRIBED, MesosClient.OFFERS, MesosClient.UPDATE):
@@ -37,7 +38,8 @@ class Conversation:
             try:
                 kind, event = self.events.get(timeout=NUDGE_EACH)
             except queue.Empty:
-                self.nudge()
+                if wanted != MesosClient.OFFERS:
+                    self.nudge()
                 continue
             if kind == wanted:
                 return event
@@ -77,11 +79,28 @@ def cluster(*order):
     subprocess.run([os.environ["CLUSTER_CONTROL"], *order], check=True, stdout=subprocess.DEVNULL)
 
 
+def start_busy_framework():
+    """Starts a framework that always wants offers, and declines each one for a moment."""
+    busy = Conversation("busy")
+
+    def decline():
+        while True:
+            kind, offers = busy.events.get()
+            for offer in offers if kind == MesosClient.OFFERS else ():
+                offer.decline({"filters": {"refuse_seconds": 0.5}})
+
+    threading.Thread(target=decline, daemon=True).start()
+    return busy
+
+
 def main():
+    busy = start_busy_framework()
     scheduler = Conversation()
     framework = scheduler.client.frameworkId
     scheduler.launch("works", "exit 0")
     scheduler.status("works", "TASK_FINISHED")
+    busy.client.stop = True
+    busy.driver.tearDown()
     scheduler.launch("fails", "exit 3")
     scheduler.status("fails", "TASK_FAILED")
     agent = scheduler.launch("lasts", "exec sleep 1000")

@@ -13,7 +13,7 @@ use crate::allocator::clients::Client;
 use crate::allocator::filters::AgentRefusals;
 use crate::allocator::node::NodeIx;
 use crate::allocator::quota::{Allowance, QuotaCut};
-use crate::arena::AgentIx;
+use crate::arena::{AgentIx, FrameworkIx};
 use crate::model::Capabilities;
 
 /// What to offer of an agent.
@@ -245,6 +245,36 @@ impl Allocator {
             return Err(Obstacle::Constraints);
         }
         Ok(())
+    }
+
+    /// Whether a framework other than `holder` would be offered some of `offered`, if those
+    /// resources of the agent were free.
+    pub(crate) fn is_wanted(
+        &self,
+        now: Mono,
+        holder: FrameworkIx,
+        index: AgentIx,
+        offered: &Resources,
+    ) -> bool {
+        let Some(agent) = self.agents.get(index) else { return false };
+        let others = self.frameworks.iter().filter(|(framework, _)| *framework != holder);
+        let mut wanting = others
+            .flat_map(|(_, framework)| framework.clients.values().copied())
+            .filter(|at| self.shares.wants_offers(*at))
+            .peekable();
+        if wanting.peek().is_none() {
+            return false;
+        }
+        let free = AgentResources::new(offered.unallocated(), &self.kinds);
+        let (free, refusals) = (FreeResources::new(free, &self.kinds), self.refusals.of(index));
+        wanting.any(|at| {
+            let refused_until = refusals.and_then(|refusals| refusals.refused_until(at, &free));
+            refused_until.is_none_or(|until| until <= now)
+                && self.client(at).is_some_and(|client| {
+                    let part = self.portion_for_role(client, &free);
+                    self.portion(at, client, agent, &part, refusals).is_ok()
+                })
+        })
     }
 
     /// Why a client isn't offered an agent; `None`: it may be the next one.

@@ -57,6 +57,7 @@ impl Master {
         }
         self.timers.cancel(Timer::Heartbeat(index));
         self.timers.cancel(Timer::Silence(index));
+        self.timers.cancel(Timer::Reminder(index));
         self.agent_feed.unsubscribe(index);
         self.discard_offers_to(now, index);
         self.forget_demand(now, index);

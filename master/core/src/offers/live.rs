@@ -97,7 +97,7 @@ impl Master {
         }
         for (framework, offers) in events {
             self.counters.offers_made += offers.len() as u64;
-            self.await_answer(framework);
+            self.await_answer(now, framework);
             if let Some(framework) = self.frameworks.all.get(framework) {
                 framework.send(SchedulerEvent::Offers(offers), out);
             }

@@ -5,8 +5,12 @@
 //!                                             ▲──────no answer for 1 s──────┘
 //! ```
 //!
-//! Any answer leads back to the first state. The trials are for frameworks that keep offers on purpose, and would never
-//! ask for new ones. A timeout of single offers isn't enough: with its small share, a silent framework gets them again.
+//! A framework is only paused while another one wants something that it was offered. Any answer leads back to the first
+//! state. The trials are for frameworks that keep offers on purpose, and would never ask for new ones. A timeout of
+//! single offers isn't enough: with its small share, a silent framework gets them again.
+//!
+//! Clients that read the stream by lines, such as mesoshttp and avmesos, see an event only when the next one begins. So
+//! a HEARTBEAT follows offers that have no answer yet, long before they can be taken back.
 
 use std::time::Duration;
 
@@ -14,10 +18,15 @@ use meros_proto::time::{Mono, Now};
 
 use crate::allocator::AllocatorInput;
 use crate::arena::FrameworkIx;
+use crate::output::SchedulerEvent;
 use crate::timers::Timer;
 use crate::{Master, Out};
 
 const TRIAL: Duration = Duration::from_secs(1);
+/// The time from offers to the HEARTBEAT that follows them.
+const REMINDER_DELAY: Duration = Duration::from_millis(250);
+/// How often overdue offers are compared with what other frameworks want.
+const OVERDUE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Attention {
@@ -35,11 +44,22 @@ impl Master {
     }
 
     /// A framework has got offers.
-    pub(super) fn await_answer(&mut self, index: FrameworkIx) {
+    pub(super) fn await_answer(&mut self, now: Now, index: FrameworkIx) {
+        if self.config.silence_timeout.is_some() && !self.timers.is_set(Timer::Reminder(index)) {
+            self.timers.set(Timer::Reminder(index), now.mono + REMINDER_DELAY);
+        }
         if !self.timers.is_set(Timer::Silence(index))
             && let Some(due) = self.answer_due(index)
         {
             self.timers.set(Timer::Silence(index), due);
+        }
+    }
+
+    pub(crate) fn remind_of_offers(&self, index: FrameworkIx, out: &mut Out) {
+        if let Some(framework) = self.frameworks.all.get(index)
+            && !framework.offers.is_empty()
+        {
+            framework.send(SchedulerEvent::Heartbeat, out);
         }
     }
 
@@ -51,6 +71,9 @@ impl Master {
         }
         match self.answer_due(index).zip(self.config.silence_timeout) {
             Some((due, _)) if due > now.mono => self.timers.set(Timer::Silence(index), due),
+            Some(_) if !offers.iter().any(|number| self.is_offer_wanted(now, *number)) => {
+                self.timers.set(Timer::Silence(index), now.mono + OVERDUE_INTERVAL);
+            }
             Some((_, pause)) => {
                 self.set_attention(now, index, Attention::Paused);
                 offers.into_iter().for_each(|number| self.rescind(now, number, out));
@@ -58,6 +81,13 @@ impl Master {
             }
             None => {}
         }
+    }
+
+    /// Whether another framework would be offered these resources if they were free.
+    fn is_offer_wanted(&self, now: Now, number: u64) -> bool {
+        self.offers.get(number).is_some_and(|live| {
+            self.allocator.is_wanted(now.mono, live.framework, live.agent, &live.offer.resources)
+        })
     }
 
     /// `None`: it has no offers, or may keep them for ever.

@@ -287,6 +287,23 @@ fn offers_of_a_disconnected_agent_are_rescinded() {
 }
 
 #[test]
+fn a_silent_framework_keeps_its_offers_until_another_one_wants_them() {
+    let config = Config { silence_timeout: Some(millis(10_000)), ..config() };
+    let mut cluster =
+        Cluster::with(Config { ping_interval: millis(3_600_000), ..config }, Vec::new());
+    cluster.agent("cpus:4;mem:1024");
+    let (other, seen) = cluster.subscribe(aware());
+    cluster.call(&other, decline(&seen.offers(), refuse(3_600.0)));
+    let (silent, seen) = cluster.subscribe(aware());
+    assert_eq!(seen.offer().framework, silent.id);
+    assert!(cluster.wait(millis(60_000)).rescinded().is_empty());
+
+    cluster.call(&other, revive());
+    let seen = cluster.wait(millis(1_000));
+    assert_eq!((seen.rescinded().len(), &seen.offer().framework), (1, &other.id));
+}
+
+#[test]
 fn a_silent_framework_keeps_offers_only_briefly_until_it_answers() {
     let config = Config { silence_timeout: Some(millis(10_000)), ..config() };
     let mut cluster = Cluster::with(config, Vec::new());
@@ -296,13 +313,14 @@ fn a_silent_framework_keeps_offers_only_briefly_until_it_answers() {
     assert!(seen.offers().is_empty() && cluster.wait(millis(9_999)).offers().is_empty());
     let seen = cluster.wait(millis(1));
     assert_eq!((seen.rescinded().len(), &seen.offer().framework), (1, &other.id));
-    assert!(cluster.call(&other, decline(&seen.offers(), refuse(3_600.0))).offers().is_empty());
+    assert!(cluster.call(&other, decline(&seen.offers(), refuse(10.5))).offers().is_empty());
 
     for _ in 0..2 {
         assert!(cluster.wait(millis(9_999)).offers().is_empty());
         assert_eq!(cluster.wait(millis(1)).offer().framework, silent.id);
         let seen = cluster.wait(millis(1_000));
-        assert_eq!((seen.rescinded().len(), seen.offers().len()), (1, 0));
+        assert_eq!((seen.rescinded().len(), &seen.offer().framework), (1, &other.id));
+        assert!(cluster.call(&other, decline(&seen.offers(), refuse(10.5))).offers().is_empty());
     }
 
     assert_eq!(cluster.call(&silent, revive()).offer().framework, silent.id);
