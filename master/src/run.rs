@@ -301,6 +301,8 @@ async fn run_role(
     let serving_endpoints = AbortOnDropHandle::new(spawn(async {
         tokio::join!(hub, relay, copies, in_registry, in_store, quorum);
     }));
+    let disk_watch = raft::DiskWatch::start(work_dir.path(), node.clone(), store.node());
+    let disk_watch = disk_watch.map_err(RunError::Failed)?;
     let admission =
         Admission::new(guard.clone(), tokens, &plugins.disabled_endpoints, Arc::clone(&history));
     let mut role = Role {
@@ -371,6 +373,7 @@ async fn run_role(
         }
     };
     info!("the master stops");
+    drop(disk_watch);
     let result = match result {
         Ok(()) => {
             // Transfers leadership first, so that clients are redirected to the new leader

@@ -318,6 +318,21 @@ class Faults(unittest.TestCase):
         meros(f"app remove {site}")
         self.recover()
 
+    def test_a_leader_whose_disk_hangs_resigns(self):
+        stalled = self.cluster.leader()
+        others = [host for host in self.cluster.servers if host is not stalled]
+
+        def has_successor():
+            answers = (self.cluster.ask(host, "GET", "/state-summary") for host in others)
+            return any(summary and self.cluster.host(summary["hostname"]) is not stalled for summary in answers)
+
+        with stalled.stalled_disk():
+            wait_for("a successor", has_successor, QUICKLY)
+            self.report(f"a successor leads {time.monotonic() - self.began:.1f} s after the fault")
+            self.load.marathon.wait_until_served("changes beside a hung disk")
+        self.recover()
+        self.assert_stack_undisturbed()
+
     # A busy machine adds stalls of its own, and requests are held only for seconds.
     @long_test
     def test_a_command_outlasts_a_stall_of_all_servers_disks(self):

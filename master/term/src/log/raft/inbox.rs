@@ -27,6 +27,8 @@ pub(super) enum GroupInput {
     Read(ReadSender),
     Change(Change, oneshot::Sender<Result<(), RequestError>>),
     Transfer(MemberId),
+    /// Transfer leadership to any member that can take over.
+    Resign,
     SnapshotSaved(io::Result<Snapshot>),
 }
 

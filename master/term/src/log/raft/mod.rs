@@ -15,6 +15,7 @@
 //! once (`proto/runtime/src/tls`). A single master is a group of one: it commits on the core's own
 //! thread with one write to the disk.
 
+mod disk_watch;
 mod driver;
 pub mod entry;
 mod inbox;
@@ -45,6 +46,7 @@ use meros_proto::raft::{Member, Snapshot};
 use meros_runtime::whole_file::{self, sync_folder};
 use meros_runtime::work_dir::WorkDir;
 
+pub use disk_watch::DiskWatch;
 pub use driver::Membership;
 pub use join::join;
 pub use moves::look_for_peers;

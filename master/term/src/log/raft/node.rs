@@ -284,6 +284,18 @@ impl<M: StateMachine> Node<M> {
         let _ = self.shared.inbox.send(GroupInput::Transfer(to));
     }
 
+    /// Whether this member leads a group that has other members. Never blocks.
+    pub(super) fn leads_others(&self) -> bool {
+        matches!(*self.status.borrow(), RaftStatus::Leading { .. })
+            && self.sole_member_term().is_none()
+    }
+
+    /// Starts a transfer to a member that can take over, if this one leads. Never blocks.
+    pub(super) fn resign(&self) {
+        // If the input is dropped, this member continues to lead.
+        let _ = self.shared.inbox.send(GroupInput::Resign);
+    }
+
     /// The current and future status.
     pub fn status(&self) -> watch::Receiver<RaftStatus> {
         self.status.clone()
@@ -331,14 +343,7 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// The group's thread panicked.
     pub fn members(&self) -> io::Result<Members> {
-        let driver = self.shared.lock()?;
-        Ok(Members {
-            me: driver.group.id(),
-            leader: driver.group.leader().map(|leader| leader.id),
-            term: driver.group.term(),
-            last: driver.group.last(),
-            all: driver.members(),
-        })
+        Ok(Members::of(&*self.shared.lock()?))
     }
 
     /// The members that the leader has heard of recently, now and from now on.
@@ -404,6 +409,16 @@ pub struct Members {
 }
 
 impl Members {
+    fn of<M: StateMachine>(driver: &Driver<M>) -> Self {
+        Self {
+            me: driver.group.id(),
+            leader: driver.group.leader().map(|leader| leader.id),
+            term: driver.group.term(),
+            last: driver.group.last(),
+            all: driver.members(),
+        }
+    }
+
     /// The member that can take over: `wanted`, or the first one that has caught up, which is also
     /// the designated successor ([`Membership::addresses`](super::Membership::addresses)).
     fn successor(&self, wanted: Option<MemberId>) -> Option<MemberId> {
@@ -540,6 +555,12 @@ fn handle<M: StateMachine>(driver: &mut Driver<M>, input: GroupInput) -> io::Res
         // The caller may have gone.
         GroupInput::Change(change, answer) => drop(answer.send(driver.group.change(&change))),
         GroupInput::Transfer(to) => driver.transfer(to),
+        GroupInput::Resign => {
+            let successor = Members::of(driver).successor(None);
+            if let Some(to) = successor.filter(|_| driver.group.role() == Role::Leader) {
+                driver.transfer(to);
+            }
+        }
         GroupInput::SnapshotSaved(saved) => driver.finish_snapshot(saved)?,
     }
     Ok(())
