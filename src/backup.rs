@@ -110,7 +110,8 @@ fn read_key(path: &Path) -> Result<RecoveryKey, Failure> {
 /// Creates a master's work directory from a backup.
 pub(crate) fn restore(flags: &Restore) -> Result<(), Failure> {
     let work_dir = &flags.master.work_dir;
-    let invalidated = restore_into(work_dir, &flags.file, flags.recovery_key_file.as_deref())?;
+    let backup = BackupFile::read(&flags.file, flags.recovery_key_file.as_deref())?;
+    let invalidated = backup.restore_into(work_dir)?;
     if invalidated.api_tokens {
         outln!(
             "all API tokens are removed, because some may have been revoked since: create new ones"
@@ -127,21 +128,38 @@ pub(crate) fn restore(flags: &Restore) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) fn restore_into(
-    work_dir: &Path,
-    file: &Path,
-    key_file: Option<&Path>,
-) -> Result<backup::Invalidated, Failure> {
-    let failed =
-        |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", file.display()));
-    let copy = fs::read(file).map_err(|error| failed(&error))?;
-    warn_if_incomplete(&backup::check(&copy).map_err(|error| failed(&error))?);
-    let key = key_file.map(read_key).transpose()?;
-    let invalidated = as_owner_of(work_dir, || backup::restore(work_dir, &copy, key.as_ref()))?
-        .map_err(|error| failed(&error))?;
-    restore_blobs(work_dir, &backup::blobs_beside(file));
-    outln!("{PAUSED}; in a drill, leave them paused");
-    Ok(invalidated)
+/// A backup and its recovery key.
+pub(crate) struct BackupFile<'a> {
+    path: &'a Path,
+    bytes: Vec<u8>,
+    key: Option<RecoveryKey>,
+}
+
+impl<'a> BackupFile<'a> {
+    pub(crate) fn read(path: &'a Path, key_file: Option<&Path>) -> Result<Self, Failure> {
+        let bytes = fs::read(path).map_err(about(path))?;
+        warn_if_incomplete(&backup::check(&bytes).map_err(about(path))?);
+        Ok(Self { path, bytes, key: key_file.map(read_key).transpose()? })
+    }
+
+    /// Fails if it can't be restored on the disk of `folder`. Leaves nothing there.
+    pub(crate) fn verify_in(&self, folder: &Path) -> Result<(), Failure> {
+        let trial = tempfile::tempdir_in(folder).map_err(about(folder))?;
+        backup::restore(trial.path(), &self.bytes, self.key.as_ref()).map_err(about(self.path))?;
+        Ok(())
+    }
+
+    pub(crate) fn restore_into(&self, work_dir: &Path) -> Result<backup::Invalidated, Failure> {
+        let restore = || backup::restore(work_dir, &self.bytes, self.key.as_ref());
+        let invalidated = as_owner_of(work_dir, restore)?.map_err(about(self.path))?;
+        restore_blobs(work_dir, &backup::blobs_beside(self.path));
+        outln!("{PAUSED}; in a drill, leave them paused");
+        Ok(invalidated)
+    }
+}
+
+fn about<E: std::fmt::Display>(path: &Path) -> impl FnOnce(E) -> Failure {
+    move |error| Failure::new(format!("{}: {error}", path.display()))
 }
 
 /// The cluster works without them, and `meros status` then lists the images that are lost.

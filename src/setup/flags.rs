@@ -14,7 +14,7 @@ const FURTHER: &str = "Further flags of the roles, without the dashes; NAME= rem
 /// Arguments of `meros init`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Init {
-    /// Continue the cluster of this backup. Use the address of one of its lost servers
+    /// Continue the cluster of this backup. Use one of its servers, or the address of a lost one
     #[arg(long, value_name = "BACKUP")]
     pub(super) restore: Option<PathBuf>,
     /// A file with the recovery key of that backup; - reads standard input
@@ -40,9 +40,12 @@ pub(crate) struct Leave {
     /// Move this host's tasks to other agents first. On an agent this needs an administrator's context or token
     #[arg(long)]
     pub(super) drain: bool,
-    /// Leave although it ends tasks, deletes volumes or the last server's data, or costs the servers their majority
+    /// Leave although it ends tasks, deletes the last server's data, or costs the servers their majority
     #[arg(long)]
     pub(super) force: bool,
+    /// Leave although this host has the data of volumes, and delete that for good
+    #[arg(long)]
+    pub(super) delete_volumes: bool,
 }
 
 /// Arguments of `meros follow-address`.

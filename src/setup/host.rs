@@ -224,6 +224,12 @@ pub(super) fn forget() -> Result<(), Failure> {
         .map_err(at(FOLDER))
 }
 
+/// Whether a process holds the role's work directory.
+pub(super) fn is_in_use(role: Role) -> Result<bool, Failure> {
+    let lock = settings(role)?.work_dir(role).join("lock");
+    Ok(lock.exists() && try_lock(&lock)?.is_none())
+}
+
 /// Whether a role has run in this directory.
 pub(super) fn has_state(work_dir: &Path) -> bool {
     let mut entries = fs::read_dir(work_dir).into_iter().flatten().flatten();

@@ -43,6 +43,9 @@ pub(crate) async fn leave(flags: Leave) -> Result<(), Failure> {
             .hint("--force stops their services, ends their tasks and deletes their data"));
         }
     }
+    if roles.contains(&Role::Agent) && !flags.delete_volumes && !Mark::Left.is_set() {
+        check_volumes().await?;
+    }
     let services = Services::present()?;
     if !host::roles().is_empty() && !Mark::Left.is_set() {
         // A copy has the original's keys, with which it would remove that host.
@@ -52,13 +55,6 @@ pub(crate) async fn leave(flags: Leave) -> Result<(), Failure> {
         };
         if !is_copy {
             withdraw(&roles, &flags, services.as_ref()).await?;
-        } else if !flags.force {
-            let agent = inventory().await?;
-            require(
-                agent.volumes + agent.named_volumes.len() == 0,
-                "this copy of a host has copies of its volumes, and data that was written here is nowhere else",
-            )
-            .map_err(|it| it.hint("--force deletes them here, and leaves the original alone"))?;
         }
         Mark::Left.set()?;
     }
@@ -113,7 +109,7 @@ async fn withdraw(
     }
     if roles.contains(&Role::Agent) {
         let mut agent = Inventory::default();
-        tolerate(inventory().await.map(|it| agent = it).and_then(|()| check_volumes(&agent)))?;
+        tolerate(inventory().await.map(|it| agent = it))?;
         if let Some(id) = agent.id.clone().filter(|_| flags.drain && agent.tasks > 0) {
             tolerate(drain(&id, admin.as_ref()).await)?;
             agent = inventory().await?;
@@ -165,17 +161,28 @@ async fn inventory() -> Result<Inventory, Failure> {
     retry(Duration::from_secs(2), async || host::inventory()).await
 }
 
-fn check_volumes(agent: &Inventory) -> Result<(), Failure> {
+/// `--force` doesn't pass this check: people add it for a host that was removed, or whose cluster doesn't answer.
+async fn check_volumes() -> Result<(), Failure> {
+    if !host::has_state(&host::settings(Role::Agent)?.work_dir(Role::Agent)) {
+        return Ok(());
+    }
+    let agent = inventory().await.map_err(|failure| {
+        failure.hint("this host may have volumes; --delete-volumes deletes them for good")
+    })?;
     require(
         agent.volumes == 0,
         &format!("leaving deletes this host's persistent volumes ({})", agent.volumes),
     )
-    .map_err(|it| it.hint("`meros agent show` lists them; remove their apps, or use --force"))?;
+    .map_err(|failure| {
+        failure.hint("`meros agent show` lists them; --delete-volumes deletes them for good")
+    })?;
     require(
         agent.named_volumes.is_empty(),
-        &format!("leaving deletes the data of the volumes {}", agent.named_volumes.join(", ")),
+        &format!("leaving deletes this host's data of the volumes {}", agent.named_volumes.join(", ")),
     )
-    .map_err(|it| it.hint("`meros volume export` saves them; remove them, or use --force"))
+    .map_err(|failure| {
+        failure.hint("`meros volume export` saves them; --delete-volumes deletes this host's copies for good")
+    })
 }
 
 fn check_tasks(agent: &Inventory) -> Result<(), Failure> {
@@ -208,7 +215,7 @@ async fn drain(id: &str, admin: Option<&Admin>) -> Result<(), Failure> {
 
 /// Has the agent end its tasks and unregister. Returns whether it was running.
 async fn dismiss_agent(services: Option<&Services>) -> Result<bool, Failure> {
-    if !is_in_use(Role::Agent)? {
+    if !host::is_in_use(Role::Agent)? {
         return Ok(false);
     }
     match services {
@@ -218,7 +225,7 @@ async fn dismiss_agent(services: Option<&Services>) -> Result<bool, Failure> {
         }
         _ => return Ok(false),
     }
-    retry(STOP_TIMEOUT, async || require(!is_in_use(Role::Agent)?, "the agent doesn't end"))
+    retry(STOP_TIMEOUT, async || require(!host::is_in_use(Role::Agent)?, "the agent doesn't end"))
         .await?;
     Ok(true)
 }
@@ -263,7 +270,7 @@ async fn stop(roles: &[Role], services: Option<&Services>) -> Result<(), Failure
         _ => {}
     }
     for role in roles {
-        require(!is_in_use(*role)?, &format!("{role} still runs"))
+        require(!host::is_in_use(*role)?, &format!("{role} still runs"))
             .map_err(|it| it.hint("it was started by hand: stop it"))?;
     }
     let has_agent = roles.contains(&Role::Agent)
@@ -281,11 +288,6 @@ async fn stop(roles: &[Role], services: Option<&Services>) -> Result<(), Failure
         meros_plugin_host::supervision::end_all(&host::settings(*role)?.work_dir(*role)).await;
     }
     Ok(())
-}
-
-fn is_in_use(role: Role) -> Result<bool, Failure> {
-    let lock = host::settings(role)?.work_dir(role).join("lock");
-    Ok(lock.exists() && host::try_lock(&lock)?.is_none())
 }
 
 /// Empties the role's work directory, which may be a mount point. One that the operator chose may have other files too.

@@ -25,6 +25,7 @@ mod gateway;
 mod host;
 mod plan;
 mod ports;
+mod restore;
 mod role;
 mod services;
 mod supervisor;

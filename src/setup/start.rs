@@ -14,7 +14,7 @@ use meros_master::backup::RecoveryKey;
 use meros_runtime::tls::connect::{MasterConnector, is_untimely};
 use meros_runtime::tls::enrol;
 use meros_runtime::tls::identity::Identity;
-use meros_runtime::tls::token::{Digest, Invitation};
+use meros_runtime::tls::token::Invitation;
 use meros_sdk::http::{StatusCode, trust_authorities};
 use tokio::net::TcpStream;
 
@@ -26,13 +26,15 @@ use super::host::{self, Mark, at};
 use super::plan::networks::{self, Abilities, POOL};
 use super::plan::{self, Found, Request};
 use super::ports::Ports;
+use super::restore::Restore;
 use super::role::{self, Role, Settings};
 use super::services::{Services, require};
 use super::supervisor::Supervisor;
 use super::{contexts, systemd, users};
 use crate::doctor;
 
-const AFTER_REMOVAL: &str = "A host that was removed joins again after `meros leave --force`";
+const AFTER_REMOVAL: &str =
+    "A host that was removed joins again after `meros leave --force`, which ends its tasks";
 
 /// One run of either command.
 struct Start<'a> {
@@ -153,11 +155,15 @@ impl Start<'_> {
             found.insert(role, find(role, self.options)?);
         }
         let is_first_run = found.values().all(|it| it.own.is_none());
-        if backup.is_some() {
+        let mut restore = None;
+        if let Some(backup) = backup {
+            let work_dir = host::settings(Role::Master)?.work_dir(Role::Master);
+            restore = Restore::unless_done(backup, &work_dir, &self.services)?;
             // Whatever an interrupted restore has left, the master is converted only together with other roles.
             let ran_as = Role::ALL[1..].iter().find_map(|role| found[role].ran_as.clone());
             let master = found.entry(Role::Master).or_default();
             master.ran_as = ran_as;
+            master.has_certificate &= restore.is_none();
             master.own.iter_mut().for_each(|own| own.remove("JOIN"));
         }
         let known = || found.values().find_map(|it| it.own.as_ref()?.advertised_ip());
@@ -211,13 +217,15 @@ impl Start<'_> {
             users::create(false)?;
         }
         options.files().try_for_each(|file| users::require_readable(file))?;
-        if let Some(backup) = backup {
+        if backup.is_some() {
             // The backup has its cluster's policies.
             for own in all.values_mut() {
                 plan::POLICIES.iter().for_each(|policy| own.remove(policy));
             }
+        }
+        if let Some(restore) = restore {
             let master = found[&Role::Master].operators.under(&all[&Role::Master]);
-            restore(backup, &master.work_dir(Role::Master))?;
+            restore.run(&master.work_dir(Role::Master), &self.services)?;
         }
         change.map(begin_move).transpose()?;
         host::store(&all)?;
@@ -488,28 +496,6 @@ fn find(role: Role, options: &Options) -> Result<Found, Failure> {
         ran_as: host::has_state(&work_dir).then(|| users::owner(&work_dir)),
         has_certificate: work_dir.join("identity.pem").exists(),
     })
-}
-
-/// Creates the master from a backup, unless it was created from this one.
-fn restore((file, key_file): Backup<'_>, work_dir: &Path) -> Result<(), Failure> {
-    let (digest, record) = (
-        Digest::of(&fs::read(file).map_err(at(file))?).to_string(),
-        work_dir.join("restored-from"),
-    );
-    if fs::read_to_string(&record).is_ok_and(|it| it == digest) {
-        return Ok(());
-    }
-    if work_dir.join("identity.pem").exists() {
-        return Err(
-            Failure::new("this host has a master already").hint("`meros leave --force` removes it")
-        );
-    }
-    if crate::backup::restore_into(work_dir, file, key_file)?.api_tokens {
-        outln!("All API tokens are removed, because some may have been revoked since the backup.");
-    }
-    host::write(&record, &digest, 0o600)?;
-    users::give_tree(work_dir, &users::service_user()?).map_err(at(work_dir))?;
-    Mark::Ready.clear()
 }
 
 fn replace_masters_identity(identity: &Identity) -> Result<(), Failure> {

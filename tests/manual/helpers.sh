@@ -57,7 +57,7 @@ stop() {
             [ -e "$file" ] || continue
             pid=$(<"$file")
             rm "$file"
-            [ "$role" != init ] || meros leave --force >/dev/null 2>&1
+            [ "$role" != init ] || meros leave --force --delete-volumes >/dev/null 2>&1
             kill "-${2:-$([ "$role" = agent ] && echo USR1 || echo TERM)}" "$pid" 2>/dev/null
             eventually has_ended "$pid" || return
         done

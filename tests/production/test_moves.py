@@ -71,9 +71,9 @@ class Addresses(WithDatabase):
             before = tasks(one, "db")
             copy.switch_on()
             wait_for("the refusal", lambda: f"is a copy of {two.address}, which is running" in copy.log(SETUP))
-            self.assert_refused(copy, "leave", "has copies of its volumes")
+            self.assert_refused(copy, "leave --force", "deletes this host's data of the volumes")
             self.assertIn("is a copy of", copy.run(f"{MEROS} doctor || :"))
-            meros(copy, "leave --force")
+            meros(copy, "leave --force --delete-volumes")
             # A handshake with the original's key would have drawn the tunnel to the copy.
             meros(one, "job run --image redis --network default -- timeout 10 redis-cli -h db ping")
             self.assertEqual((wait_until_up(one, one, two), tasks(one, "db")), (agents, before))
@@ -154,7 +154,7 @@ class Addresses(WithDatabase):
             eventually(one, f"{MEROS} status | grep 'duplicate.*{two.address} has a copy'")
             wait_for("the master's refusal", lambda: f"copy of the one at {copy.address}" in two.log(SETUP))
             self.assertEqual({it["address"] for it in masters(one)}, {f"{it.address}:5050" for it in (one, copy, other)})
-            meros(two, "leave --force")
+            meros(two, "leave --force --delete-volumes")
             self.assertEqual(wait_until_up(one, one, copy, other), agents)
 
 

@@ -57,7 +57,7 @@ class Networks(Hosts):
             self.run_project()
             self.ask_doctor()
             for host in (self.three, self.two, self.one):
-                meros(host, "leave --force")
+                meros(host, "leave --force --delete-volumes")
                 left = host.run("ip -o link; ip -o address; ip rule; nft list tables; cat /proc/[0-9]*/comm || :")
                 self.assertNotRegex(left, "mrs[ct]|lo:meros|28018|meros_network|wireguard")
 

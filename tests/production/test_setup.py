@@ -196,23 +196,30 @@ class Setup(Hosts):
     def restore(self, key):
         two = self.two
         two.run(f"printf planted | {MEROS} secret create word")
+        meros(two, "job run -v notes:notes -- sh -c 'echo kept >notes/file'")
         meros(two, "master backup ~/backup")
         before, running = tasks(two, "managers"), sleepers(two)
-        self.assert_refused(two, "init --restore ~/backup", "has a master already")
+        self.assert_refused(two, "init --restore ~/backup", "this host's master runs")
         two.stop(SETUP)
-        two.run(f"rm -r /var/lib/meros/master ~/.config; echo {key} >~/key")
+        store = "raft/store/rows.redb"
+        two.run(f"echo damaged >/var/lib/meros/master/{store}; rm -r ~/.config; echo {key} >~/key")
+        self.assert_refused(two, "init --foreground --restore ~/backup", "recovery key")
+        self.assertEqual(two.run(f"cat /var/lib/meros/master/{store}"), "damaged\n")
         two.start(SETUP, f"{MEROS} init --foreground --restore ~/backup --recovery-key-file ~/key")
         wait_until_ready(two, times=2)
         eventually(two, f"{MEROS} app scale managers 2")
         self.assertLess(before.keys(), tasks(two, "managers").keys())
         self.assertLess(set(running), set(sleepers(two)))
         self.assertEqual(meros(two, "job run --secret source=word,env=WORD -- printenv WORD"), "planted\n")
+        self.assertEqual(meros(two, "job run -v notes:notes -- cat notes/file"), "kept\n")
+        self.assertEqual(two.run(f"cat /var/lib/meros/master/before-restore-1/{store}"), "damaged\n")
 
     def leave_while_stopped(self):
         two = self.two
         two.stop(SETUP)
         self.assertEqual(len(dns_fallbacks(two)), 1)
-        meros(two, "leave --force")
+        self.assert_refused(two, "leave --force", "the volumes default/notes")
+        meros(two, "leave --force --delete-volumes")
         self.assert_has_left(two)
 
     def test_an_open_cluster_is_converted_while_its_tasks_run(self):

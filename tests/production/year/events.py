@@ -279,7 +279,7 @@ def boot_a_copy_of_an_agent(world: World) -> None:
         world.act(host, "switch_off")
     world.act(copy, "switch_on")
     wait_for("the refusal", lambda: f"copy of {host.address}" in copy.log(SETUP))
-    world.meros_on(copy, "leave --force")
+    world.meros_on(copy, "leave --force --delete-volumes")
     empty(world, copy)
     if is_original_off:
         world.act(host, "switch_on")

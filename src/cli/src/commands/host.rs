@@ -190,7 +190,7 @@ async fn remove(
         wait_until_unlisted(&master, &host).await;
     }
     outln!(
-        "host {} is removed; if it runs, `meros leave --force` there stops its roles and deletes its data",
+        "host {} is removed; if it runs, `meros leave --force` there ends its tasks and deletes its data, but refuses while it has volumes",
         escape(&host.name)
     );
     if host.is_up() && host.roles.iter().any(|it| it == "gateway") {
