@@ -7,19 +7,27 @@
 //! ```
 
 use std::fs;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use meros_agent::launcher::build;
 use meros_api::upgrades::{Package, Program};
 use meros_cli::Failure;
 use meros_cli::upgrade::sha256;
 use meros_runtime::whole_file;
+use rustix::fs::{FlockOperation, fcntl_lock};
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
 use super::program::{self, run};
 use super::target::Target;
 use crate::setup::host::{self, at};
+use crate::setup::services::{require, retry};
+
+const DPKG_LOCK: &str = "/var/lib/dpkg/lock-frontend";
+/// Less than the margin that `meros upgrade` gives each step.
+const DPKG_WAIT: Duration = Duration::from_secs(4 * 60);
 
 /// Says which package a file came from.
 #[derive(Serialize, Deserialize)]
@@ -117,7 +125,9 @@ pub(super) async fn install(target: &Target, package: Package) -> Result<(), Fai
         return Ok(());
     }
     if target.is_packaged() {
-        run(Command::new("dpkg").args(["--install", "--force-confold"]).arg(&staged)).await?;
+        let _lock = lock_dpkg().await?;
+        let dpkg = ["DPKG_FRONTEND_LOCKED=1", "dpkg", "--install", "--force-confold"];
+        run(Command::new("env").args(dpkg).arg(&staged)).await?;
         remember(package.sha256, package.program, &target.program)?;
         return host::remove_file(&staged);
     }
@@ -126,6 +136,20 @@ pub(super) async fn install(target: &Target, package: Package) -> Result<(), Fai
     let _ = fs::hard_link(&target.program, &previous);
     let renamed = fs::rename(&staged, &target.program);
     renamed.and_then(|()| whole_file::sync_folder(&target.program)).map_err(at(&target.program))
+}
+
+/// Takes the lock that apt holds around its calls of dpkg. Unattended upgrades have it for minutes, and dpkg doesn't wait.
+async fn lock_dpkg() -> Result<fs::File, Failure> {
+    let file = fs::File::options().create(true).append(true).mode(0o640).open(DPKG_LOCK);
+    let file = file.map_err(at(DPKG_LOCK))?;
+    let lock = async || {
+        let is_locked = fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).is_ok();
+        require(
+            is_locked,
+            &format!("another program has been installing packages for {DPKG_WAIT:?}"),
+        )
+    };
+    retry(DPKG_WAIT, lock).await.map(|()| file)
 }
 
 /// Installs the program of this process. Returns false if that is the installed one.
