@@ -55,17 +55,16 @@ async fn apps_are_changed_through_a_standby_marathon_that_requires_a_password() 
         0,
         &[],
     );
-    for verb in
-        [&["scale", "web", "0"][..], &["restart", "web"], &["update", "web", "--env", "A=b"]]
-    {
-        check(
-            &run("ops:right", &[&["app"], verb, &["-d", "--force"]].concat()).await,
-            0,
-            &["web means /web-shop"],
-        );
+    for verb in [
+        &["scale", "web-shop", "0"][..],
+        &["restart", "web-shop"],
+        &["update", "web-shop", "--env", "A=b"],
+    ] {
+        check(&run("ops:right", &[&["app"], verb, &["-d", "--force"]].concat()).await, 0, &[]);
     }
-    check(&run("ops:right", &["app", "remove", "web"]).await, 1, &["nothing was removed"]);
-    check(&run("ops:right", &["app", "remove", "web", "--yes", "--force"]).await, 0, &["done"]);
+    check(&run("ops:right", &["app", "show", "web"]).await, 0, &["web means /web-shop"]);
+    check(&run("ops:right", &["app", "remove", "web"]).await, 1, &["nothing was changed"]);
+    check(&run("ops:right", &["app", "remove", "web-shop", "--force"]).await, 0, &["done"]);
     standby.stop().await;
     first.stop().await;
     check(&run("", &["frameworks", "teardown", "mara"]).await, 1, &["short for marathon"]);

@@ -33,7 +33,7 @@ async fn an_app_that_fits_nowhere_fails_also_when_its_definition_is_unchanged() 
         check(&ended, 1, &["no agent fits: 1 with too few CPUs", "not as requested after 4secs"]);
     }
     check(&dev.verb(&["app", "why", "shop/w"]).await, 0, &["0 of 1", "needs 6400 cpus", "S0"]);
-    check(&dev.verb(&["app", "remove", "shop/w"]).await, 1, &["nothing was removed"]);
+    check(&dev.verb(&["app", "remove", "shop/w"]).await, 1, &["nothing was changed"]);
     check(&dev.verb(&["app", "scale", "shop/web", "1000000"]).await, 1, &["at most 100000"]);
     dev.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Commands that remove something or get a short name: they ask at a terminal, and warn otherwise.
+//! Commands that remove something or get a short name: they ask at a terminal. Otherwise they warn, or refuse to guess.
 
 use std::path::{Path, PathBuf};
 
@@ -155,7 +155,7 @@ async fn tasks_that_cannot_move_first_are_killed_only_after_a_question() {
 }
 
 #[tokio::test]
-async fn a_short_name_changes_nothing_at_a_terminal_without_consent() {
+async fn a_short_name_changes_nothing_without_consent_at_a_terminal() {
     let (dev, batch) = start().await;
     let tasks = ids(&deploy(&dev.marathon, &sleeper("/web-shop", 1)).await);
     dev.marathon.post("/v2/apps", &too_big("/stuck")).await.expect(201);
@@ -180,18 +180,22 @@ async fn a_short_name_changes_nothing_at_a_terminal_without_consent() {
     );
     for line in lines.split(',') {
         check(&typing(&dev, "n", line).await, 1, &[" means ", "[y/N]", "nothing was"]);
+        check(&run(&dev, line).await, 1, &["nothing was changed", " is short for "]);
+    }
+    for line in ["app remove web --yes", "app scale web 0 --yes", "job remove rep --yes"] {
+        check(&run(&dev, line).await, 1, &["nothing was changed", " is short for "]);
     }
     assert_eq!(state().await, before);
     assert_eq!(ids(&running(&dev.marathon, "/web-shop", 1).await), tasks);
     assert!(!Path::new(&touched).exists());
 
     let asks = |ended: &Ended| ended.stdout.contains("[y/N]");
-    for line in ["app show web", "app scale web-shop 2 -d", "job run rep --yes -d"] {
+    for line in ["app show web", "app scale web-shop 2 -d", "job run report -d"] {
         let ended = typing(&dev, "n", line).await;
         assert!(ended.code == Some(0) && !asks(&ended), "{line}: {ended:?}");
     }
     running(&dev.marathon, "/web-shop", 2).await;
-    check(&run(&dev, "app scale web 0 --force").await, 0, &["warning: web means /web-shop"]);
+    check(&typing(&dev, "y", "app scale web 0 --force").await, 0, &["web means /web-shop"]);
     running(&dev.marathon, "/web-shop", 0).await;
     dev.stop().await;
 }

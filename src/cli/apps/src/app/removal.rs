@@ -6,8 +6,7 @@ use std::path::Path;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::apps::AppState;
 use meros_cli_shared::cluster::deployment::{RUNNING, affected};
-use meros_cli_shared::cluster::found::{Found, Scope, way_back};
-use meros_cli_shared::cluster::namespace;
+use meros_cli_shared::cluster::found::{Found, NamedBy, Scope, way_back};
 use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
@@ -22,8 +21,11 @@ pub(super) async fn run(scope: Scope, names: &[String], change: Change) -> Resul
     let (marathon, mut all) = (Api::marathon(&change.cluster.marathon), Vec::new());
     for name in names {
         let found = Found::find(&marathon, scope, name).await?;
-        if found.is_short {
-            change.confirmation.ask_or_refuse(&namespace::app_id(name), &found.id)?;
+        match found.named_by {
+            NamedBy::Task | NamedBy::Group => {
+                change.confirmation.require(&format!("{name} means {}", found.id))?;
+            }
+            NamedBy::Itself | NamedBy::Beginning => found.confirm(name, change.confirmation)?,
         }
         let members = found.members();
         if found.kind == Kind::Group && !members.is_empty() {

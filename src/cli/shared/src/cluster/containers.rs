@@ -68,7 +68,10 @@ impl Running {
             (&found.target, app_of(&found.container.task))
             && (in_task_id(&app).contains(&in_task_id(name)) || may_match_by_chance)
         {
-            confirmation.change_by_short_name(name, &app)?;
+            match found.target {
+                Target::Group(_) => confirmation.ask_or_warn(&format!("{name} means {app}"))?,
+                _ => confirmation.change_by_short_name(name, &app)?,
+            }
         }
         Ok(found)
     }

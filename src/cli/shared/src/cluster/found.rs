@@ -31,10 +31,20 @@ pub struct Found {
     pub id: String,
     /// That of an app has its tasks, that of a group its members.
     pub definition: Value,
-    /// The name is no whole name of it.
-    pub is_short: bool,
-    /// The name is that of one of its tasks or instances.
-    pub is_named_by_task: bool,
+    pub named_by: NamedBy,
+}
+
+/// How the name that a user gave leads to what was found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NamedBy {
+    /// It is one of its whole names.
+    Itself,
+    /// It is that of one of its tasks or instances.
+    Task,
+    /// It is that of a group that has nothing else.
+    Group,
+    /// It is only the beginning of its id, so the result is a guess.
+    Beginning,
 }
 
 impl Found {
@@ -56,13 +66,13 @@ impl Found {
             scope.kinds().contains(&it.kind)
                 && (namespace::lists(&it.id) || wanted.starts_with('/'))
         });
-        let (status, is_short, is_named_by_task) = match by_printed_name(&all, wanted) {
-            Some((at, by_task)) => (all.swap_remove(at), by_task, by_task),
-            None => (by_beginning(marathon, scope, &id, all).await?, true, false),
+        let (status, named_by) = match by_printed_name(&all, wanted) {
+            Some((at, named_by)) => (all.swap_remove(at), named_by),
+            None => (by_beginning(marathon, scope, &id, all).await?, NamedBy::Beginning),
         };
         let found = Self::read(marathon, status.kind, &status.id).await?;
         let found = found.ok_or_else(|| Failure::new(format!("{} was just removed", status.id)))?;
-        Ok(Self { is_short, is_named_by_task, ..found })
+        Ok(Self { named_by, ..found })
     }
 
     /// The same for a verb that only reads. Says what a short name stands for.
@@ -73,14 +83,20 @@ impl Found {
     }
 
     pub fn mention(&self, wanted: &str) {
-        if self.is_short {
+        if self.named_by != NamedBy::Itself {
             errln!("{} means {}", escape(wanted), escape(&self.id));
         }
     }
 
     /// Asks before it is changed by a short name.
     pub fn confirm(&self, wanted: &str, confirmation: Confirmation) -> Result<(), Failure> {
-        if self.is_short { confirmation.change_by_short_name(wanted, &self.id) } else { Ok(()) }
+        match self.named_by {
+            NamedBy::Itself => Ok(()),
+            NamedBy::Task | NamedBy::Group => {
+                confirmation.ask_or_warn(&format!("{wanted} means {}", self.id))
+            }
+            NamedBy::Beginning => confirmation.change_by_short_name(wanted, &self.id),
+        }
     }
 
     pub fn path(&self) -> String {
@@ -132,16 +148,16 @@ impl Found {
 
     pub fn of(kind: Kind, definition: Value) -> Self {
         let id = text(&definition["id"]).to_owned();
-        Self { kind, id, definition, is_short: false, is_named_by_task: false }
+        Self { kind, id, definition, named_by: NamedBy::Itself }
     }
 
-    /// Below `meros app`, a group that has just one app is short for that, as any unique beginning of its id is.
+    /// Below `meros app`, a group that has just one app stands for that app.
     async fn or_only_app(self, marathon: &Api, scope: Scope) -> Result<Self, Failure> {
         if (scope, self.kind) == (Scope::Any, Kind::Group)
             && let [only] = &self.members()[..]
             && let Some(app) = Self::read(marathon, Kind::App, &only.id).await?
         {
-            return Ok(Self { is_short: true, ..app });
+            return Ok(Self { named_by: NamedBy::Group, ..app });
         }
         Ok(self)
     }
@@ -191,7 +207,7 @@ fn collection(kind: Kind) -> &'static str {
 }
 
 /// The place of what has `name` in DNS or in task ids, and whether it is the name of one of its tasks.
-fn by_printed_name(all: &[Status], name: &str) -> Option<(usize, bool)> {
+fn by_printed_name(all: &[Status], name: &str) -> Option<(usize, NamedBy)> {
     let is_whole = |it: &Status| {
         in_task_id(&it.id) == name || it.kind != Kind::Group && dns_name(&it.id) == name
     };
@@ -201,8 +217,8 @@ fn by_printed_name(all: &[Status], name: &str) -> Option<(usize, bool)> {
         let is_short_id = instance.len() == 8 && instance.bytes().all(|b| b.is_ascii_hexdigit());
         it.kind != Kind::Group && (is_short_id || instance.starts_with("instance-"))
     };
-    let whole = all.iter().position(is_whole).map(|at| (at, false));
-    whole.or_else(|| Some((all.iter().position(has_task)?, true)))
+    let whole = all.iter().position(is_whole).map(|at| (at, NamedBy::Itself));
+    whole.or_else(|| Some((all.iter().position(has_task)?, NamedBy::Task)))
 }
 
 /// Apps come first, then pods. A group is only meant below its own noun.

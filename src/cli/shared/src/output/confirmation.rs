@@ -1,7 +1,7 @@
 //! Asks before a command does something that the user may not have meant.
 //!
-//! Only a terminal is asked. Without one, [`Confirmation::ask_or_warn`] continues, so that existing scripts keep
-//! working, and [`Confirmation::ask_or_refuse`] fails.
+//! Only a terminal is asked. Without one, [`Confirmation::ask_or_warn`] continues, and the other questions
+//! fail.
 
 use std::io::IsTerminal as _;
 
@@ -31,9 +31,18 @@ impl Confirmation {
         Err(Failure::new("nothing was changed"))
     }
 
-    /// The same for a change of `found`, which the user has shortened to `wanted`.
+    /// Fails if `wanted` is only a part of the name `found`, unless the user agrees at a terminal. `--yes` doesn't
+    /// agree: a script that repeats `remove web --yes` must not hit `web-shop`.
     pub fn change_by_short_name(self, wanted: &str, found: &str) -> Result<(), Failure> {
-        self.ask_or_warn(&format!("{wanted} means {found}"))
+        if wanted == found {
+            return Ok(());
+        }
+        let (wanted, found) = (escape(wanted), escape(found));
+        if !self.yes && is_agreed(&format!("{wanted} means {found}; continue?")) {
+            return Ok(());
+        }
+        Err(Failure::new(format!("nothing was changed: {wanted} is short for {found}"))
+            .hint("give the whole name"))
     }
 
     /// Fails unless `--yes` is given or the user agrees at a terminal.
@@ -43,21 +52,6 @@ impl Confirmation {
             return Ok(());
         }
         Err(Failure::new("nothing was changed").hint("--yes confirms it"))
-    }
-
-    /// Fails if `wanted` is only a part of the name `found`, unless the user agrees to remove that: a repeated
-    /// `remove web` must not hit `web-shop`.
-    pub fn ask_or_refuse(self, wanted: &str, found: &str) -> Result<(), Failure> {
-        if wanted == found {
-            return Ok(());
-        }
-        let (wanted, found) = (escape(wanted), escape(found));
-        errln!("{wanted} means {found}");
-        if self.yes || is_interactive() && agrees(&format!("remove {found}?")) {
-            return Ok(());
-        }
-        Err(Failure::new(format!("nothing was removed: {wanted} is short for {found}"))
-            .hint("give the whole name, or --yes"))
     }
 }
 

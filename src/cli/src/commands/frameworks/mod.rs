@@ -87,7 +87,7 @@ async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Res
     let found = find(&all, wanted)?;
     let (id, name) = (&found["id"], found["name"].as_str().unwrap_or_default());
     if id != wanted {
-        confirmation.ask_or_refuse(wanted, name)?;
+        confirmation.change_by_short_name(wanted, name)?;
     }
     let tasks = items(&found["tasks"]).len();
     if tasks > 0 {

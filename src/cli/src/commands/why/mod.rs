@@ -12,7 +12,7 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::{Agent, Agents};
 use meros_cli_shared::cluster::container_ids::Located;
 use meros_cli_shared::cluster::deployment::RUNNING;
-use meros_cli_shared::cluster::found::{Found, Scope};
+use meros_cli_shared::cluster::found::{Found, NamedBy, Scope};
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::cluster::target::{Target, job_of_service};
@@ -57,7 +57,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         None => Some(Found::find(&marathon, Scope::Any, name).await),
         Some(_) => None,
     };
-    let is_whole = |it: &Found| !it.is_short || it.is_named_by_task;
+    let is_whole = |it: &Found| matches!(it.named_by, NamedBy::Itself | NamedBy::Task);
     let found = match found {
         Some(Ok(found)) if is_whole(&found) => return flags.explain_app(found).await,
         other => other,

@@ -245,12 +245,12 @@ impl Order {
     /// Says that `typed` is short for the job `whole`, and asks before that is changed.
     fn confirm(&self, typed: &str, whole: &str) -> Result<(), Failure> {
         match self {
-            Self::Remove { confirmation, .. } => confirmation.ask_or_refuse(typed, whole),
             Self::Run(flags) => flags
                 .confirmation
                 .change_by_short_name(typed, whole)
                 .map_err(|it| it.hint("a command comes after --")),
-            Self::Stop { confirmation, .. }
+            Self::Remove { confirmation, .. }
+            | Self::Stop { confirmation, .. }
             | Self::Retry(Confirmed { confirmation, .. })
             | Self::Suspend(Confirmed { confirmation, .. })
             | Self::Resume(Confirmed { confirmation, .. }) => {

@@ -2,7 +2,7 @@
 
 use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::found::{Found, Scope};
+use meros_cli_shared::cluster::found::{Found, NamedBy, Scope};
 use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::cluster::tasks::{app_of, is_named, job_of, shown_id};
 use meros_cli_shared::failure::Failure;
@@ -90,7 +90,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
 
 async fn find(marathon: &Api, name: &str, flags: &Flags) -> Result<Vec<Victim>, Failure> {
     let owner = Found::find(marathon, Scope::Any, name).await?;
-    if !owner.is_named_by_task {
+    if owner.named_by != NamedBy::Task {
         owner.confirm(name, flags.confirmation)?;
     }
     let mut victims = Vec::new();
@@ -108,7 +108,7 @@ async fn find(marathon: &Api, name: &str, flags: &Flags) -> Result<Vec<Victim>, 
             items(&list).filter(|it| flags.host.as_ref().is_none_or(|only| it[host] == **only))
         {
             let tasks = items(&it["containers"]).map(|it| text(&it["containerId"]));
-            if owner.is_named_by_task
+            if owner.named_by == NamedBy::Task
                 && !tasks.chain([text(&it["id"])]).any(|id| is_named(id, name))
             {
                 continue;
