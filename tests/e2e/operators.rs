@@ -28,7 +28,9 @@ async fn commands_set_quota_weights_and_reservations() {
     done(verb("quota set web --guarantee cpus:1 --limit cpus:2;mem:512").await);
     let listed = done(verb("quota").await);
     assert_eq!(row(&listed, "web"), ["web", "cpus:1", "cpus:2;mem:512"]);
-    let refused = verb("quota set web --guarantee cpus:100000").await;
+    done(verb("quota set web --limit cpus:3").await);
+    assert_eq!(row(&done(verb("quota").await), "web"), ["web", "cpus:1", "cpus:3;mem:512"]);
+    let refused = verb("quota set web --guarantee cpus:100000 --limit cpus:none").await;
     assert_eq!(refused.code, Some(1), "{refused:?}");
     assert!(refused.stderr.contains("exceed cluster capacity"), "{refused:?}");
     done(verb("quota remove web").await);

@@ -27,12 +27,12 @@ pub enum Order {
     Set {
         /// A top-level role
         role: String,
-        /// Guaranteed resources, such as `cpus:4;mem:2g`
-        #[arg(long, value_name = "RESOURCES", value_parser = amounts, default_value = "", hide_default_value = true)]
-        guarantee: Amounts,
-        /// The most that it gets; resources that aren't named have no limit
-        #[arg(long, value_name = "RESOURCES", value_parser = amounts, default_value = "", hide_default_value = true)]
-        limit: Amounts,
+        /// Guaranteed resources, such as `cpus:4;mem:2g`. The others stay; `mem:none` removes one
+        #[arg(long, value_name = "RESOURCES", value_parser = AmountChanges::parse)]
+        guarantee: Option<AmountChanges>,
+        /// The most that it gets. The others stay; `mem:none` removes one
+        #[arg(long, value_name = "RESOURCES", value_parser = AmountChanges::parse)]
+        limit: Option<AmountChanges>,
         /// Set the quota even if the cluster has too few resources for it
         #[arg(long)]
         force: bool,
@@ -59,6 +59,41 @@ pub enum Order {
 /// Amounts by name.
 type Amounts = BTreeMap<String, f64>;
 
+/// The value of an option that changes amounts. `None` removes an amount, and no entry at all removes each.
+#[derive(Debug, Clone)]
+pub struct AmountChanges(BTreeMap<String, Option<f64>>);
+
+impl AmountChanges {
+    /// Reads `cpus:4;mem:none`.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let (mut changes, mut others) = (BTreeMap::new(), Vec::new());
+        for part in text.split(';') {
+            match part.trim().strip_suffix(":none") {
+                Some(name) => drop(changes.insert(name.to_owned(), None)),
+                None => others.push(part),
+            }
+        }
+        let set = amounts(&others.join(";"))?;
+        changes.extend(set.into_iter().map(|(name, amount)| (name, Some(amount))));
+        Ok(Self(changes))
+    }
+
+    /// Returns `amounts` with the changes of an option, if it was given.
+    pub(crate) fn apply(option: Option<Self>, mut amounts: Amounts) -> Amounts {
+        let Some(Self(changes)) = option else { return amounts };
+        if changes.is_empty() {
+            amounts.clear();
+        }
+        for (name, change) in changes {
+            match change {
+                Some(amount) => amounts.insert(name, amount),
+                None => amounts.remove(&name),
+            };
+        }
+        amounts
+    }
+}
+
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Roles {
@@ -84,10 +119,15 @@ pub async fn run(order: Order) -> Result<(), Failure> {
     match order {
         Order::List(listing) => list(&listing).await,
         Order::Set { role, guarantee, limit, force, cluster } => {
-            if guarantee.is_empty() && limit.is_empty() {
+            if guarantee.is_none() && limit.is_none() {
                 return Err(Failure::new("neither --guarantee nor --limit is given")
                     .hint(format!("`meros quota remove {role}` takes a quota away")));
             }
+            let roles = Api::master(&cluster.master).get::<Roles>("/roles").await?.roles;
+            let old = roles.into_iter().map(|known| known.quota).find(|quota| quota.role == role);
+            let old = old.unwrap_or_default();
+            let guarantee = AmountChanges::apply(guarantee, old.guarantee);
+            let limit = AmountChanges::apply(limit, old.limit);
             update(&cluster, &role, &guarantee, &limit, force).await?;
             outln!("role {role} has a quota");
             Ok(())
@@ -160,7 +200,7 @@ pub fn text(amounts: &Amounts) -> String {
     amounts.iter().map(one).collect::<Vec<_>>().join(";")
 }
 
-pub(crate) fn amounts(text: &str) -> Result<Amounts, String> {
+fn amounts(text: &str) -> Result<Amounts, String> {
     let text = &meros_draft::units::resources(text)?;
     let parsed = Resources::parse(text, &Role::star()).map_err(|error| error.to_string())?;
     if let Some(other) = parsed.iter().find(|one| one.as_scalar().is_none()) {
@@ -179,6 +219,22 @@ pub(crate) fn amounts(text: &str) -> Result<Amounts, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_option_changes_only_the_amounts_that_it_names() {
+        for (option, after) in [
+            (None, "cpus:8;mem:2048"),
+            (Some("cpus:16"), "cpus:16;mem:2048"),
+            (Some("gpus:0"), "cpus:8;gpus:0;mem:2048"),
+            (Some("mem:none"), "cpus:8"),
+            (Some("cpus:none; disk:1g"), "disk:1024;mem:2048"),
+            (Some(""), ""),
+        ] {
+            let changes = option.map(|text| AmountChanges::parse(text).expect("it is valid"));
+            let before = amounts("cpus:8;mem:2g").expect("they are valid");
+            assert_eq!(text(&AmountChanges::apply(changes, before)), after, "{option:?}");
+        }
+    }
 
     #[test]
     fn amounts_are_written_as_resources_are() {

@@ -3,25 +3,25 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use meros_namespaces::{Amounts, Limit, Namespace, Ports, Privilege, UnixUser};
+use meros_namespaces::{Limit, Namespace, Ports, Privilege, UnixUser};
 
-use crate::quota::amounts;
+use crate::quota::AmountChanges;
 
-/// An option that is given replaces its setting, and an empty value clears it.
+/// An option changes only what it names, and an empty value clears its setting.
 #[derive(Debug, clap::Args)]
 pub struct Settings {
     /// What it is for
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// The most that its tasks and reservations have together, as in 'cpus:8;mem:16g'
-    #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
-    quota: Option<Amounts>,
+    /// The most that its tasks and reservations have together, as in 'cpus:8;mem:16g'. The others stay; mem:none removes one
+    #[arg(long, value_name = "AMOUNTS", value_parser = AmountChanges::parse)]
+    quota: Option<AmountChanges>,
     /// The size of apps and jobs that name none
-    #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
-    default_task: Option<Amounts>,
+    #[arg(long, value_name = "AMOUNTS", value_parser = AmountChanges::parse)]
+    default_task: Option<AmountChanges>,
     /// The most that one task has
-    #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
-    max_task: Option<Amounts>,
+    #[arg(long, value_name = "AMOUNTS", value_parser = AmountChanges::parse)]
+    max_task: Option<AmountChanges>,
     /// The most apps, instances, jobs, frameworks, tasks, processes, host-ports, secrets, secret-bytes, networks, network-rules, tokens, stores or store-bytes, as in
     /// apps:20,store-bytes:64m. The others stay
     #[arg(long, value_name = "NAME:NUMBER", value_delimiter = ',', value_parser = limit)]
@@ -55,9 +55,9 @@ impl Settings {
         old.users.retain(|_, user| !user.name.is_empty());
         Namespace {
             description: self.description.unwrap_or(old.description),
-            quota: self.quota.unwrap_or(old.quota),
-            default_task: self.default_task.unwrap_or(old.default_task),
-            max_task: self.max_task.unwrap_or(old.max_task),
+            quota: AmountChanges::apply(self.quota, old.quota),
+            default_task: AmountChanges::apply(self.default_task, old.default_task),
+            max_task: AmountChanges::apply(self.max_task, old.max_task),
             privileges: self.allow.unwrap_or(old.privileges),
             priority_classes: self.priority_classes.unwrap_or(old.priority_classes),
             networks: self.networks.unwrap_or(old.networks),
