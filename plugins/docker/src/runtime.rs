@@ -98,7 +98,9 @@ impl Runtime {
         let watched = Arc::clone(&daemon);
         let sink = Arc::clone(&events);
         let watching = async move {
-            watched.watch(|info| sink(Event::Capabilities(capabilities(info.has_gpus)))).await;
+            watched
+                .watch(|info| sink(Event::Capabilities(capabilities(info.facts.has_gpus))))
+                .await;
         };
         let background =
             vec![handle.spawn(removing).abort_handle(), handle.spawn(watching).abort_handle()];

@@ -18,7 +18,6 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DaemonInfo {
     pub(crate) facts: DaemonFacts,
-    pub(crate) has_gpus: bool,
     /// The URLs of its mirrors of Docker Hub.
     pub(crate) mirrors: Vec<String>,
 }
@@ -93,7 +92,7 @@ impl Daemon {
         let log_driver = info.logging_driver.unwrap_or_default();
         let has_selinux = info.security_options.iter().flatten().any(|it| it == "name=selinux");
         let mirrors = info.registry_config.and_then(|it| it.mirrors).unwrap_or_default();
-        Ok(DaemonInfo { facts: DaemonFacts { api, log_driver, has_selinux }, has_gpus, mirrors })
+        Ok(DaemonInfo { facts: DaemonFacts { api, log_driver, has_selinux, has_gpus }, mirrors })
     }
 
     /// What the daemon has, as soon as it is there.

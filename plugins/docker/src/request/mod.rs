@@ -63,6 +63,8 @@ pub(crate) struct DaemonFacts {
     pub(crate) log_driver: String,
     /// Containers can use only files with an SELinux label for them.
     pub(crate) has_selinux: bool,
+    /// It has NVIDIA's runtime, or has found devices.
+    pub(crate) has_gpus: bool,
 }
 
 /// Makes the request for a launch.
@@ -89,12 +91,23 @@ pub(crate) fn translate(launch: &ContainerLaunch, terms: &Terms) -> Result<Reque
     set_command(&mut draft, &launch.command)?;
     options::apply(&mut draft, &docker.parameters)?;
     limits::set_cpu_ceiling(&mut draft, &launch.limits);
+    if terms.daemon.has_gpus {
+        hide_other_gpus(&mut draft);
+    }
     // As with Mesos, a shell command isn't affected by an `entrypoint` among the parameters.
     set_command(&mut draft, &launch.command)?;
     let request = finish(draft, image, launch, terms);
     versions::check(&request, terms.daemon.api)?;
     forbidden::check(&request, launch, &terms.forbidden)?;
     Ok(request)
+}
+
+/// Where NVIDIA's runtime is the daemon's default, it gives a container the GPUs that this variable names, and common
+/// images say `all`. The daemon sets it for a request of devices, and choosing a runtime needs the highest privilege.
+fn hide_other_gpus(draft: &mut Draft) {
+    if draft.host.device_requests.is_none() && draft.host.runtime.is_none() {
+        draft.set_variable("NVIDIA_VISIBLE_DEVICES", "void");
+    }
 }
 
 /// The name of a task's container: Mesos's.

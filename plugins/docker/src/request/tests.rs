@@ -51,8 +51,28 @@ fn terms(forbidden: &[Forbidden]) -> Terms {
         api: ApiVersion::parse("1.41").expect("a version"),
         log_driver: "json-file".to_owned(),
         has_selinux: false,
+        has_gpus: false,
     };
     Terms { instance: "i1".to_owned(), forbidden: forbidden.to_vec(), daemon, gpus: Vec::new() }
+}
+
+#[test]
+fn nvidias_runtime_gives_no_gpu_to_a_container_that_asks_for_none() {
+    for (gpus, parameters, is_void) in [
+        (vec![], json!([]), true),
+        (vec![], json!([{"key": "env", "value": "NVIDIA_VISIBLE_DEVICES=all"}]), true),
+        (vec![1], json!([]), false),
+        (vec![], json!([{"key": "gpus", "value": "all"}]), false),
+        (vec![], json!([{"key": "runtime", "value": "nvidia"}]), false),
+    ] {
+        let mut terms = Terms { gpus, ..terms(&[]) };
+        terms.daemon.has_gpus = true;
+        let launch = launch(idle(), json!({"parameters": parameters}), json!({}));
+        let variables = translate(&launch, &terms).expect("a valid launch").body.env;
+        let visible = variables.iter().flatten().filter(|name| name.starts_with("NVIDIA_VISIBLE"));
+        let expected = Vec::from_iter(is_void.then_some("NVIDIA_VISIBLE_DEVICES=void"));
+        assert_eq!(Vec::from_iter(visible), expected, "{parameters}");
+    }
 }
 
 #[test]
