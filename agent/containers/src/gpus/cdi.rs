@@ -117,10 +117,11 @@ pub(super) fn gpus_in(folders: &[PathBuf]) -> Result<Vec<Gpu>, CdiError> {
         for file in files {
             let text = meros_runtime::text_file::read(&file).map_err(|error| error.to_string());
             let spec = text.and_then(|text| {
-                serde_saphyr::from_str::<Spec>(&text).map_err(|error| error.to_string())
+                serde_saphyr::from_str::<Option<Spec>>(&text).map_err(|error| error.to_string())
             });
+            // A vendor's tool leaves an empty file on a host without devices.
             let spec = spec.map_err(|why| CdiError { file, why })?;
-            if spec.kind.ends_with("/gpu") {
+            if let Some(spec) = spec.filter(|spec| spec.kind.ends_with("/gpu")) {
                 by_kind.insert(spec.kind.clone(), spec);
             }
         }
@@ -157,4 +158,25 @@ fn gpus_of(Spec { kind, mut devices, container_edits: common }: Spec) -> Vec<Gpu
         warn!(kind, file = %host_path.display(), "a file of the driver is missing: generate the CDI file again");
     }
     gpus
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_file_has_no_gpus_and_a_broken_one_is_named() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let write = |name, text| fs::write(folder.path().join(name), text).expect("it is writable");
+        let gpu = "{name: '0', containerEdits: {deviceNodes: [{path: /dev/null}]}}";
+        write("real.yaml", format!("kind: vendor.com/gpu\ndevices: [{gpu}]"));
+        write("empty.json", String::new());
+        write("comment.yaml", "\n# Nothing was found.\n".to_owned());
+        let folders = [folder.path().to_owned()];
+        let found = gpus_in(&folders).expect("they are valid");
+        assert_eq!(Vec::from_iter(found.iter().map(|gpu| &gpu.name)), ["vendor.com/gpu=0"]);
+
+        write("broken.yaml", "devices: [".to_owned());
+        assert!(gpus_in(&folders).is_err_and(|error| error.to_string().contains("broken.yaml")));
+    }
 }
