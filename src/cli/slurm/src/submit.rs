@@ -133,8 +133,10 @@ fn directives(script: &str, name: &str) -> Result<Options, Failure> {
         .take_while(|(_, it)| it.trim().is_empty() || it.trim().starts_with('#'));
     let mut all = Options::default();
     for (number, line) in head {
+        // Lines that were copied from web pages often have no-break spaces.
+        let line = line.replace(char::is_whitespace, " ");
         let Some(rest) =
-            line.strip_prefix("#SBATCH").filter(|it| it.is_empty() || it.starts_with([' ', '\t']))
+            line.strip_prefix("#SBATCH").filter(|it| it.is_empty() || it.starts_with(' '))
         else {
             continue;
         };
@@ -218,4 +220,21 @@ async fn prerequisites(cluster: &Cluster, text: &str, name: &str) -> Result<Vec<
         }
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_kind_of_space_separates_the_words_of_a_directive() {
+        let read = |space: char| {
+            let script = format!("#!/bin/sh\n#SBATCH{space}--time=5{space}-J{space}night\ntrue\n");
+            directives(&script, "script").expect("it is valid").given
+        };
+        assert_eq!(read(' ').len(), 2);
+        for space in ['\t', '\u{a0}', '\u{202f}', '\u{3000}'] {
+            assert_eq!(read(space), read(' '), "{space:?}");
+        }
+    }
 }
