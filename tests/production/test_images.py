@@ -304,6 +304,7 @@ class Deploy(WithMember):
             visitors.stop()
             self.assertEqual(visitors.failures(0), [])
             self.deploy_a_dockerfile_alone()
+            self.build_from_mounted_sources()
             self.keep_what_services_write()
             self.pin_a_tag_of_another_registry()
             self.build_with_the_hosts_program()
@@ -394,6 +395,14 @@ class Deploy(WithMember):
         self.write("api/Dockerfile", f"FROM {CLIENT}:5000/busybox\nEXPOSE 7000\nCMD httpd -f -p 7000")
         self.assert_member_is_refused("deploy api", "port 8000, which the image no longer exposes")
         self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept two\n")
+
+    def build_from_mounted_sources(self):
+        steps = "RUN --mount=target=/sources cp /sources/word /word"
+        self.write("mounted/Dockerfile", f"FROM {CLIENT}:5000/busybox\n{steps}\n")
+        for word in ("one", "two"):
+            self.write("mounted/word", f"{word}\n")
+            self.member("build mounted --tag mounted:1")
+        self.assertIn("two\n", self.member("job run --image meros.internal/shop/mounted:1 -- cat /word"))
 
     def keep_what_services_write(self):
         files = {"compose.yaml": SOURCES_COMPOSE, "Dockerfile": SOURCES_DOCKERFILE, ".dockerignore": "*", "package.json": "{}"}

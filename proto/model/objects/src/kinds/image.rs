@@ -58,7 +58,7 @@ impl BuildPolicy {
     /// The name of its object.
     pub const NAME: &str = "cluster";
     /// The builder of a cluster without a policy.
-    pub const DEFAULT_BUILDER: &str = "quay.io/buildah/stable:v1.43.0";
+    pub const DEFAULT_BUILDER: &str = "quay.io/buildah/stable:v1.46.0";
     /// As a builder: the program `buildah` of the agent's host.
     pub const HOST: &str = "host";
 }

@@ -5,6 +5,7 @@
 #   image/        gets manifest.json, config.json, and each layer that isn't in KNOWN_LAYERS
 #   IMAGE         a name for the image in the cache
 #   CACHE         the folder that is kept for the next build; empty for the host's own Buildah, which has one
+#   HAS_BIND_MOUNT  true if a RUN of the Dockerfile has one
 set -eu
 exec >&2
 cd "$MESOS_SANDBOX"
@@ -49,6 +50,14 @@ limit() { sed -n "s/^Max $2  *[^ ]*  *\([0-9][0-9]*\) .*/--ulimit=$1=\1:\1/p" /p
 for option in $(limit nofile "open files") $(limit nproc processes); do set -- "$option" "$@"; done
 
 [ -z "$CACHE" ] || use_cache
+if [ "$HAS_BIND_MOUNT" = true ]; then
+    case $(buildah --version) in
+        *"version 1."[0-3][0-9].* | *"version 1.4"[0-4].*)
+            echo "no cache is used: Buildah before 1.45 overlooks changed files in a RUN with a bind mount"
+            set -- --no-cache "$@"
+            ;;
+    esac
+fi
 # Only Docker's format has HEALTHCHECK. The job's container is the build's boundary.
 buildah build --isolation chroot --network host --layers --format docker --tag "localhost/$IMAGE" --iidfile id \
     --file sources/Dockerfile --ignorefile sources/ignore "$@" sources/context </dev/null 9>&-

@@ -64,6 +64,12 @@ impl Context {
         Ok(Self { part: packed.map_err(unpacked)?, dockerfile, file })
     }
 
+    /// Whether a `RUN` has a bind mount. Buildah before 1.45 takes such a step from its cache although the
+    /// mounted files have changed.
+    pub(super) fn has_bind_mount(&self) -> bool {
+        has_bind_mount(&self.dockerfile)
+    }
+
     /// A job has no credential with which it could pull one of the cluster's own images.
     pub(super) fn check_base_images(&self) -> Result<(), Failure> {
         let is_from = |line: &&str| {
@@ -84,8 +90,35 @@ impl Context {
     }
 }
 
+fn has_bind_mount(dockerfile: &str) -> bool {
+    let is_other_type = |option: &str| {
+        option.trim_matches(['"', '\'']).strip_prefix("type=").is_some_and(|kind| kind != "bind")
+    };
+    let mut mounts = dockerfile.split_whitespace().filter_map(|word| word.strip_prefix("--mount="));
+    mounts.any(|options| !options.split(',').any(is_other_type))
+}
+
 fn read(file: &Path) -> Result<String, Failure> {
     let text = text_file::read(file)
         .map_err(|error| Failure::new(format!("{}: {error}", file.display())))?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_without_another_type_is_a_bind_mount() {
+        for (step, is_bound) in [
+            ("RUN make", false),
+            ("RUN --mount=type=cache,target=/go make", false),
+            ("RUN --mount=id=key,type=secret make", false),
+            ("RUN --mount=target=. make", true),
+            ("RUN --mount=type=bind,from=sources,target=/src make", true),
+            ("RUN --mount=type=cache,target=/go \\\n  --mount=target=. make", true),
+        ] {
+            assert_eq!(has_bind_mount(&format!("FROM base\n{step}\n")), is_bound, "{step}");
+        }
+    }
 }

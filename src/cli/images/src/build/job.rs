@@ -112,7 +112,12 @@ async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<Value, Failu
             "cmd": "sh",
             "shell": false,
             "args": Vec::from_iter(command.into_iter().chain(build.builder_options())),
-            "env": {"IMAGE": image_name(&build.tag.name), "KNOWN_LAYERS": known, "CACHE": ""},
+            "env": {
+                "IMAGE": image_name(&build.tag.name),
+                "KNOWN_LAYERS": known,
+                "CACHE": "",
+                "HAS_BIND_MOUNT": build.context.has_bind_mount().to_string(),
+            },
             "cpus": CPUS,
             "mem": build.options.build_memory.unwrap_or(MEMORY_MIB),
             "resourceLimits": {"cpus": "unlimited", "mem": "unlimited"},
@@ -120,8 +125,7 @@ async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<Value, Failu
         },
         "deleteAfterSeconds": KEPT.as_secs(),
     });
-    let builder = crate::image::builder(&cluster.master).await?;
-    if builder == BuildPolicy::HOST {
+    if build.builder == BuildPolicy::HOST {
         // Another user would need `newuidmap`, and a task with mounts can't run setuid programs.
         job["task"]["user"] = "root".into();
         return Ok(job);
@@ -129,7 +133,7 @@ async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<Value, Failu
     job["labels"]["MEROS_CONTAINER_SECURITY_OPT"] = format!("seccomp={BUILD_PROFILE}").into();
     let (task, network) =
         (&mut job["task"], build.options.build_network.as_deref().unwrap_or("bridge"));
-    task["docker"] = json!({"image": builder, "builtIn": true});
+    task["docker"] = json!({"image": build.builder, "builtIn": true});
     meros_draft::networks::set_of_job(&mut task["docker"], &[network.to_owned()]);
     if is_cache_usable(&build.tag.namespace, cluster).await? {
         let volume = json!({"containerPath": CACHE_PATH, "mode": "RW", "external": {"provider": DRIVER, "name": CACHE_VOLUME}});

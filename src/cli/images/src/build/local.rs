@@ -23,6 +23,7 @@ pub(super) async fn build(build: &Build<'_>) -> Result<String, Failure> {
     command.arg("--file").arg(build.context.file.as_ref().unwrap_or(&own));
     if !has_docker {
         command.args(["--layers", "--format=docker"]);
+        command.args(build.context.has_bind_mount().then_some("--no-cache"));
     }
     for (id, source) in &build.recipe.secrets {
         let file = folder.path().join(format!("secret-{id}"));

@@ -62,6 +62,8 @@ pub struct Build<'a> {
     options: &'a Options,
     registry: Registry,
     context: Context,
+    /// The cluster's builder. It is part of the source also with `--local`, so that such an image isn't built again.
+    builder: String,
     /// The digest of all that it is made from, apart from secrets and base images.
     source: String,
     /// What the tag leads to, if that has the same source and is whole.
@@ -81,9 +83,9 @@ impl<'a> Build<'a> {
         let context = Context::pack(recipe)?;
         let registry = Registry::open(&cluster.master, &tag.namespace).await?;
         let secrets = Vec::from_iter(recipe.secrets.keys());
-        let source = digest_of(
-            json!([context.part.digest, recipe.options(), secrets]).to_string().as_bytes(),
-        );
+        let builder = crate::image::builder(&cluster.master).await?;
+        let source = json!([context.part.digest, recipe.options(), secrets, builder]);
+        let source = digest_of(source.to_string().as_bytes());
         let (mut known_layers, mut unchanged) = (BTreeSet::new(), None);
         if let Some((digest, manifest)) = registry.manifest(&tag).await? {
             for layer in manifest.layers() {
@@ -94,7 +96,17 @@ impl<'a> Build<'a> {
             unchanged =
                 (is_same && is_whole && registry.has(manifest.config()).await).then_some(digest);
         }
-        Ok(Self { tag, recipe, options, registry, context, source, unchanged, known_layers })
+        Ok(Self {
+            tag,
+            recipe,
+            options,
+            registry,
+            context,
+            builder,
+            source,
+            unchanged,
+            known_layers,
+        })
     }
 
     /// The image's digest, if there is nothing to build.
