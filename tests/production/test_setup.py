@@ -196,7 +196,7 @@ class Setup(Hosts):
     def restore(self, key):
         two = self.two
         two.run(f"printf planted | {MEROS} secret create word")
-        meros(two, "job run -v notes:notes -- sh -c 'echo kept >notes/file'")
+        two.run(f"cd; echo kept >file; tar -c file | {MEROS} volume import notes -")
         meros(two, "master backup ~/backup")
         before, running = tasks(two, "managers"), sleepers(two)
         self.assert_refused(two, "init --restore ~/backup", "this host's master runs")
@@ -211,14 +211,14 @@ class Setup(Hosts):
         self.assertLess(before.keys(), tasks(two, "managers").keys())
         self.assertLess(set(running), set(sleepers(two)))
         self.assertEqual(meros(two, "job run --secret source=word,env=WORD -- printenv WORD"), "planted\n")
-        self.assertEqual(meros(two, "job run -v notes:notes -- cat notes/file"), "kept\n")
+        self.assertEqual(eventually(two, f"{MEROS} volume export notes - | tar -xO --wildcards '*file'"), "kept\n")
         self.assertEqual(two.run(f"cat /var/lib/meros/master/before-restore-1/{store}"), "damaged\n")
 
     def leave_while_stopped(self):
         two = self.two
         two.stop(SETUP)
         self.assertEqual(len(dns_fallbacks(two)), 1)
-        self.assert_refused(two, "leave --force", "the volumes default/notes")
+        self.assert_refused(two, "leave --force", "the volumes notes")
         meros(two, "leave --force --delete-volumes")
         self.assert_has_left(two)
 
