@@ -16,6 +16,8 @@ const MIB: u64 = 1 << 20;
 const GROWTH_MIN: Size = Size { bytes: MIB, inodes: 100 };
 /// A disk is short when less than a tenth and less than this is free.
 const RESERVE_MAX: Size = Size { bytes: 2 << 30, inodes: 200_000 };
+/// A disk of any size is nearly full when less than a fiftieth is free.
+const NEARLY_FULL_DIVISOR: u64 = 50;
 
 /// An amount of a disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -143,6 +145,12 @@ impl Disk {
     /// Whether it is nearly out of space or inodes.
     pub fn is_short(&self) -> bool {
         self.lacks(BYTES) || self.lacks(INODES)
+    }
+
+    /// Whether somebody should make room. A large disk is nearly full long before it is short.
+    pub fn is_nearly_full(&self) -> bool {
+        let is_low = |unit: &Unit| unit(self.free) < unit(self.total) / NEARLY_FULL_DIVISOR;
+        self.is_short() || [BYTES, INODES].iter().any(is_low)
     }
 
     /// Whether so much was taken since `before` that the directories should be counted early.

@@ -1,4 +1,4 @@
-//! Tells which disks will be full within a day, from what was free on them over the last hours.
+//! Tells which disks are nearly full, and which will be full within a day, from what was free on them over the last hours.
 //!
 //! Only steady growth counts: the slower of the two halves of that time decides, so one large download warns of nothing.
 
@@ -24,12 +24,12 @@ pub struct Forecast {
     disks: BTreeMap<u64, Readings>,
 }
 
-/// A disk that will be full.
+/// A disk that is nearly full, or will be full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Filling {
     /// Its key in the count.
     pub device: u64,
-    /// The time until then; `None` if it has stopped growing when it was nearly full.
+    /// The time until then; `None` if it is nearly full, and doesn't grow steadily.
     pub left: Option<Duration>,
 }
 
@@ -49,7 +49,7 @@ impl Forecast {
             readings.add(now, disk.free);
             let horizon = if readings.is_named { ALL_CLEAR } else { WARNING };
             let left = readings.time_left(disk.free).filter(|left| *left < horizon);
-            readings.is_named = left.is_some() || readings.is_named && disk.is_short();
+            readings.is_named = left.is_some() || disk.is_nearly_full();
             readings.is_named.then_some(Filling { device, left })
         });
         filling.collect()
@@ -105,11 +105,12 @@ mod tests {
     }
 
     #[test]
-    fn only_steady_growth_that_fills_a_disk_within_a_day_is_named() {
+    fn a_disk_is_named_if_it_is_nearly_full_or_steady_growth_fills_it_within_a_day() {
         type Case = (&'static str, u64, fn(f64) -> [f64; 2], Option<Option<u64>>);
-        let cases: [Case; 10] = [
+        let cases: [Case; 11] = [
             ("no growth", 600, |_| [50.0, 50.0], None),
-            ("no inodes", 600, |_| [50.0, 0.0], None),
+            ("no inodes", 600, |_| [50.0, 0.0], Some(None)),
+            ("filled at once", 0, |_| [1.0, 50.0], Some(None)),
             ("slow growth", 600, |hour| [50.0 - hour, 50.0], None),
             ("too early", 55, |hour| [50.0 - 5.0 * hour, 50.0], None),
             ("bytes", 60, |hour| [50.0 - 5.0 * hour, 50.0], Some(Some(9))),
@@ -121,6 +122,16 @@ mod tests {
         ];
         for (name, minutes, free, expected) in cases {
             assert_eq!(hours_left(minutes, free), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_large_disk_is_named_before_it_is_short_and_a_lack_of_inode_counts_means_nothing() {
+        for (free_gib, is_named) in [(10, true), (30, false)] {
+            let size = |gib: u64| Size { bytes: gib << 30, inodes: 0 };
+            let disk = Disk { total: size(1_000), free: size(free_gib) };
+            let named = Forecast::default().judge(Duration::ZERO, &[(7, disk)].into());
+            assert_eq!((disk.is_short(), !named.is_empty()), (false, is_named), "{free_gib}");
         }
     }
 }
