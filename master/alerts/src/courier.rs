@@ -10,8 +10,8 @@ use meros_master_secrets::Secrets;
 use meros_master_term::identity::Identity;
 use meros_master_term::objects::ObjectError;
 use meros_notify::{
-    AllowedHost, BadRecipient, Destination, MailServer, Refusal, SendError, Webhook, chat_text,
-    parse_mailbox,
+    AllowedHost, BadRecipient, Destination, MailServer, Refusal, SendError, Webhook, chat_content,
+    chat_text, parse_mailbox,
 };
 use meros_objects::kinds::alert_policy::AlertPolicy;
 use meros_objects::kinds::alert_receiver::Channel;
@@ -73,8 +73,9 @@ impl Courier {
 
     async fn post(&self, receiver: &Object, message: &Message) -> Result<(), Undelivered> {
         let (webhook, allowed) = self.webhook(receiver).await?;
-        let mut body = json!(message);
-        body["text"] = chat_text(&message.chat_text()).into();
+        let (mut body, text) = (json!(message), message.chat_text());
+        body["text"] = chat_text(&text).into();
+        body["content"] = chat_content(&text).into();
         Ok(webhook.post(&allowed, None, &body).await?)
     }
 

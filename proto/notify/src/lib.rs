@@ -17,4 +17,4 @@ mod webhook;
 pub use error::{BadRecipient, SendError};
 pub use hosts::{AllowedHost, Destination};
 pub use mail::{MailServer, Mailbox, Refusal, parse_mailbox};
-pub use webhook::{Webhook, chat_text};
+pub use webhook::{Webhook, chat_content, chat_text};

@@ -11,6 +11,9 @@ use serde_json::Value;
 use crate::error::{BadRecipient, SendError, in_time, is_short_line};
 use crate::hosts::{AllowedHost, Destination};
 
+/// The longest `content` that Discord takes, here in units of UTF-16, which is the stricter way to count.
+const CONTENT_UNITS_MAX: usize = 2_000;
+
 static TLS: LazyLock<rustls::ClientConfig> = LazyLock::new(client_config);
 
 /// It has no `Debug`, so that its URL gets into no log.
@@ -72,9 +75,26 @@ impl Webhook {
 
 /// Makes chat servers show `text` as it is: a task's message must neither mention anybody nor disguise a link.
 pub fn chat_text(text: &str) -> String {
-    let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    // Mattermost and Discord have no escapes for these, so a space without width breaks them up.
-    escaped.replace('@', "@\u{200b}").replace("](", "]\u{200b}(")
+    defuse(&text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"))
+}
+
+/// The same for Discord's field `content`. Discord knows no entities, and refuses a longer text.
+pub fn chat_content(text: &str) -> String {
+    let mut content = defuse(text);
+    if content.encode_utf16().count() > CONTENT_UNITS_MAX {
+        let mut units = 0;
+        content.retain(|character| {
+            units += character.len_utf16();
+            units < CONTENT_UNITS_MAX
+        });
+        content.push('…');
+    }
+    content
+}
+
+/// Mattermost and Discord have no escapes for mentions and links, so a space without width breaks them up.
+fn defuse(text: &str) -> String {
+    text.replace('@', "@\u{200b}").replace("](", "]\u{200b}(")
 }
 
 #[cfg(test)]
@@ -85,5 +105,15 @@ mod tests {
     fn chat_servers_find_no_mention_and_no_link_in_a_text() {
         let text = chat_text("<!channel> & @all [docs](https://a.test)");
         assert_eq!(text, "&lt;!channel&gt; &amp; @\u{200b}all [docs]\u{200b}(https://a.test)");
+    }
+
+    #[test]
+    fn discord_gets_no_entity_no_mention_and_no_more_than_it_takes() {
+        assert_eq!(chat_content("a & <@1> [b](c)"), "a & <@\u{200b}1> [b]\u{200b}(c)");
+        assert_eq!(chat_content(&"a".repeat(CONTENT_UNITS_MAX)), "a".repeat(CONTENT_UNITS_MAX));
+        for long in ["a", "@", "🔥"].map(|part| chat_content(&part.repeat(CONTENT_UNITS_MAX + 1)))
+        {
+            assert!(long.encode_utf16().count() <= CONTENT_UNITS_MAX && long.ends_with('…'));
+        }
     }
 }

@@ -4,7 +4,7 @@ use meros_batch_core::Job;
 use meros_batch_core::calendar::iso_text;
 use meros_batch_core::notices::{Notice, Recipient};
 use meros_batch_core::spec::{Dialect, JobEvent};
-use meros_notify::chat_text;
+use meros_notify::{chat_content, chat_text};
 use serde_json::{Value, json};
 
 use crate::chronos;
@@ -55,13 +55,15 @@ impl Message {
     }
 
     pub(super) fn to_json(&self, notice: &Notice, job: Option<&Job>) -> Value {
-        let text = chat_text(&format!("{}: {}", self.subject, self.text));
+        let plain = format!("{}: {}", self.subject, self.text);
+        let text = chat_text(&plain);
         match notice.to {
             Recipient::Slack | Recipient::Mattermost => json!({"text": text}),
             Recipient::ChronosHttp => self.to_chronos_json(notice, job),
             Recipient::Webhook(_) | Recipient::Mail(_) => json!({
                             "id": format!("{}-{}", notice.at, notice.id), "event": notice.event, "job": notice.job,
                             "run": notice.run, "at": iso_text(notice.at), "message": notice.message, "text": text,
+                            "content": chat_content(&plain),
             }),
         }
     }
