@@ -127,6 +127,38 @@ paths:
       responses:
         '200': {description: OK, content: {text/plain: {}}}
         default: {$ref: '#/components/responses/Error'}
+  /problems:
+    get:
+      operationId: listProblems
+      summary: List what needs attention, as far as the caller may see it
+      parameters:
+        - {name: namespace, in: query, schema: {type: string}, description: 'Leaves out the apps, pods, jobs and task groups of other namespaces'}
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [problems, unchecked, checked_frameworks]
+                properties:
+                  problems:
+                    type: array
+                    description: Causes come before their victims
+                    items:
+                      type: object
+                      required: [kind, name, state, detail]
+                      properties:
+                        kind: {type: string, description: 'Such as `app` or `agent`. Later releases may add kinds'}
+                        name: {type: string}
+                        state: {type: string, description: What follows a comma is the progress of an update}
+                        detail: {type: string}
+                  unchecked:
+                    type: object
+                    description: 'What the master could not read, such as `apps`, each with the reason. The list may lack their problems'
+                    additionalProperties: {type: string}
+                  checked_frameworks: {type: array, items: {type: string}, description: The ids of the frameworks whose apps or jobs were read}
+        default: {$ref: '#/components/responses/Error'}
   /hosts:
     get:
       operationId: listHosts

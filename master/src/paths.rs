@@ -77,6 +77,7 @@ meros_runtime::routes! {
         NetworksWhy = "/networks/why",
         Plugins = "/plugins",
         PriorityClasses = "/priority-classes",
+        Problems = "/problems",
         Quota = "/quota",
         Redirect = "/redirect",
         Services = "/services",

@@ -28,7 +28,7 @@ async fn a_wait_outlasts_marathon_s_restart_and_other_commands_give_no_verdict_w
     let port = marathon.api.address.port().to_string();
     marathon.stop().await;
     let status = roles.run(&address, "status").ended().await;
-    check(&status, 0, &["apps weren't checked: connect to"]);
+    check(&status, 0, &["apps weren't checked: the master can't ask marathon: "]);
     check(
         &roles.run(&address, "why slow").ended().await,
         1,

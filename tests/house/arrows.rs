@@ -271,7 +271,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "meros-plugin-api",
             "meros-proto",
             "meros-runtime",
-            "meros-web",
         ],
     ),
     (

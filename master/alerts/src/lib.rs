@@ -32,6 +32,6 @@ mod stored;
 
 pub use courier::NO_MAIL_SERVER;
 pub use handle::Alerts;
-pub use meros_master_alerts_core::{Observation, Sighting};
+pub use meros_master_alerts_core::Observation;
 pub use quorum::watch_quorum;
-pub use source::{Source, sighting};
+pub use source::Source;

@@ -11,15 +11,14 @@ use meros_master_secrets::Secrets;
 use meros_master_term::identity::Identity;
 use meros_master_term::log::raft::RaftStatus;
 use meros_objects::Object;
+use meros_objects::problem::{Problem, ProblemKind};
 use meros_runtime::clock::Clock;
-use meros_web::attention::{self, Problem};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::courier::Courier;
 use crate::receivers;
-use crate::source::sighting;
 use crate::worker::RETRIES;
 
 /// The time between two looks while there is no leader, or the end has yet to be sent.
@@ -32,7 +31,10 @@ pub async fn watch_quorum(
     groups: [watch::Receiver<RaftStatus>; 2],
 ) {
     let courier = Arc::new(Courier::new(Arc::clone(&secrets), &identity));
-    let problem = attention::of_lost_quorum(&identity.address.to_string());
+    let detail = "it finds no leader, so most masters are down or cut off from it; tasks keep running, but without \
+        a leader nothing starts or changes";
+    let problem =
+        Problem::new(ProblemKind::Master, &identity.address.to_string(), "no quorum", detail);
     let serve = |receiver| tell(Arc::clone(&courier), receiver, problem.clone(), groups.clone());
     receivers::for_each(secrets.objects(), serve).await;
 }
@@ -50,10 +52,10 @@ async fn tell(
     let (mut alerts, mut retries, mut has_warned) = (Vec::new(), RETRIES, false);
     loop {
         let is_lost = groups.iter().any(|it| *it.borrow() == RaftStatus::Electing);
-        let sightings = Vec::from_iter(is_lost.then(|| sighting(problem.clone(), None)));
+        let problems = Vec::from_iter(is_lost.then(|| problem.clone()));
         tracker.observe(
             clock.now(),
-            &Observation { sightings, incomplete: Vec::new() },
+            &Observation { problems, incomplete: Vec::new() },
             &mut alerts,
         );
         let mut pause = STEP;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use meros_master_alerts_core::{Message, Observation, Tracker, mark_sent};
 use meros_objects::Object;
 use meros_objects::kinds::alert_receiver::Receiver;
+use meros_objects::problem::ProblemKind;
 use meros_runtime::backoff::Backoff;
 use meros_runtime::clock::Clock;
 use tokio::sync::watch;
@@ -54,11 +55,12 @@ pub(crate) async fn run(
 /// A receiver would hear of its own failure only after the end.
 fn selected(observation: &Observation, receiver: &Object, spec: &Receiver) -> Observation {
     let own = receiver.key.title();
-    let sightings = observation.sightings.iter().filter(|it| {
-        spec.takes(&receiver.key.namespace, it.kind) && !(it.kind == "alert" && it.subject == own)
+    let problems = observation.problems.iter().filter(|it| {
+        spec.takes(&receiver.key.namespace, it.kind)
+            && !(it.kind == ProblemKind::Alert && it.subject == own)
     });
     Observation {
-        sightings: sightings.cloned().collect(),
+        problems: problems.cloned().collect(),
         incomplete: observation.incomplete.clone(),
     }
 }

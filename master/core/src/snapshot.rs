@@ -48,6 +48,8 @@ pub struct Snapshot {
     /// Operations with an id whose final status isn't acknowledged yet.
     pub operations: Vec<OperationView>,
     pub unmet_demand: UnmetDemand,
+    /// The frameworks that have reported tasks that wait.
+    pub frameworks_with_demand: BTreeSet<FrameworkId>,
     /// Events since the master's start.
     pub counters: Counters,
 }
@@ -307,6 +309,7 @@ impl Master {
             inverse_offers: self.inverse_offers.by_framework(),
             operations: self.operations.views(),
             unmet_demand,
+            frameworks_with_demand: self.frameworks_with_demand(),
             counters: self.counters,
         }
     }

@@ -15,6 +15,7 @@ use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_master_usage::Rights;
 use meros_objects::kinds::namespace::of_name;
+use meros_objects::problem::Problem;
 use meros_proto::caller::Caller;
 use meros_proto::time::Timestamp;
 use meros_runtime::metrics::{Kind, MEDIA_TYPE, Metric, Samples};
@@ -24,7 +25,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use warp::reply::Response;
 
-use super::attention::{Finding, Survey};
+use super::attention::Survey;
 use super::legacy::View;
 use super::remote::{Asker, Remote};
 use super::views::ViewRequest;
@@ -85,11 +86,10 @@ pub(super) async fn answer(api: Arc<Api>, request: Request) -> Result<Response, 
     let runtime = Handle::current();
     let rendering = run_at_low_priority(move || {
         let (_permit, mut samples) = (permit, Samples::default());
-        let is_complete = remote.failures().next().is_none() && !remote.lacks_own_framework(&api);
-        samples.add(COMPLETE, &[], flag(is_complete));
+        let survey = Survey::new(&api, &snapshot, &remote, &runtime);
+        samples.add(COMPLETE, &[], flag(!survey.lacks_workloads()));
         remote.apps.iter().for_each(|app| add_app(&mut samples, &api, app));
         remote.jobs.iter().for_each(|job| add_job(&mut samples, &api, job));
-        let survey = Survey::new(&api, &snapshot, &remote, &runtime);
         add_problems(&mut samples, &survey.seen_by(&request.caller));
         let hosts = match of_leader {
             Some(_) => add_hosts(
@@ -138,10 +138,10 @@ fn add_hosts<'a>(
 }
 
 /// The details and the progress are left out: each change of a label would begin another series.
-fn add_problems(samples: &mut Samples, findings: &[Finding]) {
-    let distinct = BTreeSet::from_iter(findings.iter().map(|Finding { problem, .. }| {
+fn add_problems(samples: &mut Samples, problems: &[Problem]) {
+    let distinct = BTreeSet::from_iter(problems.iter().map(|problem| {
         let state = problem.state.split_once(", ").map_or(&*problem.state, |it| it.0);
-        (problem.kind, &*problem.name, state)
+        (problem.kind.name(), &*problem.name, state)
     }));
     for (kind, name, state) in distinct {
         samples.add(ATTENTION, &[("kind", kind), ("name", name), ("state", state)], 1.0);

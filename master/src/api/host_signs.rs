@@ -14,9 +14,8 @@ use meros_objects::kinds::token::Token;
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_proto::time::Timestamp;
 use meros_services::liveness::{Brake, Report};
-use meros_web::attention::{self, Problem};
 
-use crate::api::Api;
+use crate::api::{Api, attention};
 use crate::vitals::Vitals;
 
 /// A greater difference of clocks needs attention: schedules, tokens and logs go by them.
@@ -62,11 +61,7 @@ impl Signs {
 
     pub(super) fn troubles(&self, snapshot: &Snapshot) -> Vec<Trouble> {
         let now = snapshot.taken;
-        let mut all = Vec::from_iter(self.brake.iter().map(|brake| {
-            let Problem { name, state, detail, .. } =
-                attention::of_brake(brake.silent, brake.agents);
-            Trouble { name, state, detail }
-        }));
+        let mut all = Vec::from_iter(self.brake.as_ref().map(attention::of_brake));
         for agent in &snapshot.agents {
             all.extend(of_duplicate(agent, now));
             if let Some(report) = self.reports.get(agent.id.as_str()).filter(|it| !it.is_suspect) {

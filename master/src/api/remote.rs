@@ -1,17 +1,15 @@
-//! The apps and jobs for the master's pages and for alerts, fetched from their frameworks.
+//! The apps and jobs for the master's pages and its list of problems, fetched from their frameworks.
 
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use http::StatusCode;
 use http_body_util::{BodyExt as _, Limited};
 use meros_access::Subject;
 use meros_api::plugins::{Health, MarathonPlugins};
 use meros_master_term::directory::{BATCH, MARATHON};
-use meros_master_term::objects::system_user;
 use meros_master_term::own_calls::ask_as;
 use meros_master_term::request::Request;
-use meros_objects::kinds::token::Token;
-use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_runtime::spawn::spawn_blocking;
 use meros_web::url;
 use serde_json::Value;
@@ -55,8 +53,11 @@ pub(super) enum Unread {
     Timeout,
     #[error("not JSON")]
     NotJson,
+    /// It refuses the viewer, which doesn't mean that it would refuse the master.
     #[error("{0}")]
-    Status(http::StatusCode),
+    ViewerRefused(StatusCode),
+    #[error("{0}")]
+    Status(StatusCode),
     #[error("{0}")]
     Exchange(Box<dyn std::error::Error + Send + Sync>),
 }
@@ -109,15 +110,6 @@ impl Remote {
         self.unread.iter().find(|it| it.0 == framework).map(|it| &it.1)
     }
 
-    /// Whether one that `meros init` has set up is unread. A new leader has no route to it until it has subscribed.
-    pub(super) fn lacks_own_framework(&self, api: &Api) -> bool {
-        api.objects.read(|objects| {
-            let tokens = objects.table.list(Token::KIND.name, Some(DEFAULT_NAMESPACE));
-            let mut own = tokens.filter(|token| system_user(token).is_some());
-            own.any(|token| self.unread.iter().any(|(name, _)| token.key.name.starts_with(name)))
-        })
-    }
-
     /// What a framework that is known to exist hasn't told, and why.
     pub(super) fn failures(&self) -> impl Iterator<Item = (&'static str, &Unread)> {
         let failed = self.unread.iter().filter(|it| !matches!(it.1, Unread::NoRoute));
@@ -133,8 +125,12 @@ async fn get(api: &Api, asker: Asker<'_>, name: &str, path: &str) -> Result<Valu
     let sending = sending.ok_or(Unread::NoRoute)?;
     let exchange = async {
         let answer = sending.await.map_err(|error| Unread::Exchange(error.into()))?;
-        if !answer.status().is_success() {
-            return Err(Unread::Status(answer.status()));
+        match (answer.status(), asker) {
+            (status, _) if status.is_success() => {}
+            (status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN), Asker::Viewer(_)) => {
+                return Err(Unread::ViewerRefused(status));
+            }
+            (status, _) => return Err(Unread::Status(status)),
         }
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
         body.map(|it| it.to_bytes()).map_err(Unread::Exchange)

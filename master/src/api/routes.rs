@@ -102,6 +102,7 @@ async fn answer_other(
         Route::GatewaysRequests => super::gateways::requests(&api, &request).await?,
         Route::History => crate::history::answer(&api, &request).await?,
         Route::MetricsCluster => super::cluster_metrics::answer(api, request).await?,
+        Route::Problems => super::attention::answer(api, request).await?,
         Route::Hosts => {
             check_read(&api, &request, (Action::GetEndpoint, Object::Path(route.path())))?;
             super::hosts::answer(&api, &request).await?

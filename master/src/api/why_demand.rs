@@ -55,7 +55,7 @@ pub(super) fn add(
     shown.preemptions = why.preemptions.iter().map(|it| preemption(it, visible)).collect();
 }
 
-fn demand(it: &DemandExplanation) -> offers::Demand {
+pub(super) fn demand(it: &DemandExplanation) -> offers::Demand {
     let (state, message) = match it.state {
         DemandState::Delayed => {
             ("DELAYED", "its framework doesn't launch it yet, for example after failures")

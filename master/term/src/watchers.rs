@@ -175,6 +175,7 @@ mod tests {
             inverse_offers: BTreeMap::new(),
             operations: Vec::new(),
             unmet_demand: UnmetDemand::default(),
+            frameworks_with_demand: Default::default(),
             counters: Counters::default(),
         })
     }

@@ -1,4 +1,4 @@
-//! The master's routes below `/agents`.
+//! The master's routes below `/agents`, and what an agent's state means.
 
 use std::collections::BTreeMap;
 
@@ -60,4 +60,31 @@ pub struct WaitingTask {
     pub framework_id: String,
     pub framework: String,
     pub waits_for: String,
+}
+
+/// What follows from an agent's state, and the way out. `None` if it is active.
+pub fn trouble(id: &str, state: &str) -> Option<String> {
+    let ways_out = || {
+        format!(
+            "if it is lost for good: `meros agent remove {id}`; if it runs: `sudo meros join TOKEN` there"
+        )
+    };
+    Some(match state {
+        "active" | "no resources" => return None,
+        "deactivated" | "drained" => format!("it gets no tasks until `meros agent reactivate {id}`"),
+        "draining" => format!("`meros agent show {id}` says what its tasks wait for"),
+        "disk full" => "it starts no tasks until its work directory has room".to_owned(),
+        "Docker down" => {
+            "its Docker daemon doesn't answer, so it neither starts, checks nor stops Docker containers"
+                .to_owned()
+        }
+        "silent" => "its heartbeats have stopped".to_owned(),
+        "unreachable" => format!("its tasks may still run; {}", ways_out()),
+        _ => format!("the master waits for it; {}", ways_out()),
+    })
+}
+
+/// Whether the master hears nothing from an agent in this state.
+pub fn is_absent(state: &str) -> bool {
+    matches!(state, "silent" | "disconnected" | "reconnecting" | "unreachable")
 }

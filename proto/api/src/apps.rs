@@ -58,6 +58,11 @@ pub struct Status {
     pub last_restart: Option<Restart>,
 }
 
+/// Whether an app or pod in this [state](Status::state) won't get better by itself.
+pub fn is_troubled(state: &str) -> bool {
+    matches!(state, "failed" | "failing" | "unhealthy" | "paused" | "waiting")
+}
+
 /// How far an update is.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

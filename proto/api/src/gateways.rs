@@ -106,10 +106,3 @@ pub struct Trouble {
     pub state: String,
     pub detail: String,
 }
-
-impl Trouble {
-    /// `None` for a kind of a later release.
-    pub fn known_kind(&self) -> Option<&'static str> {
-        ["gateway", "route", "certificate"].into_iter().find(|kind| self.kind == *kind)
-    }
-}

@@ -20,6 +20,7 @@ pub mod networks;
 pub mod offers;
 pub mod plugins;
 pub mod previews;
+pub mod problems;
 pub mod services;
 pub mod sessions;
 pub mod space;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     agents, apps, backups, gateways, history, hosts, images, jobs, masters, networks, offers,
-    plugins, previews, services, sessions, space, store, upgrades, usage,
+    plugins, previews, problems, services, sessions, space, store, upgrades, usage,
 };
 
 fn description(role: &str) -> Value {
@@ -88,6 +88,7 @@ fn bodies_of_masters_are_as_described() {
     check::<masters::Upgrade>("master", &answer("get", "/masters/upgrade"));
     check::<history::History>("master", &answer("get", "/history"));
     check::<hosts::Hosts>("master", &answer("get", "/hosts"));
+    check::<problems::Problems>("master", &answer("get", "/problems"));
     check::<masters::FinalizeOrder>("master", &request("post", "/masters/finalize"));
 }
 

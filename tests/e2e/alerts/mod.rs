@@ -1,5 +1,6 @@
 //! What needs attention, and its end, reach webhooks and mail once.
 
+mod agreement;
 mod expiry;
 mod failures;
 mod listeners;
@@ -71,6 +72,10 @@ async fn a_problem_that_lasts_and_its_end_reach_each_receiver_once() {
     assert!(text(&firing["detail"]).starts_with("0 of 1 up"), "{firing}");
     let texts = String::from_iter(hook.messages().iter().map(|it| text(&it["text"])));
     assert!(texts.contains("[meros] FIRING app /web (waiting): 0 of 1 up"), "{texts}");
+    assert!(
+        hook.messages().iter().all(|it| it["content"] == it["text"]),
+        "Discord shows `content`"
+    );
     let letter = mail.gets("Subject: [meros] FIRING app /web").await;
     assert!(letter.contains("RCPT TO:<ann@a.test>"), "{letter}");
     mail.gets("RCPT TO:<bob@a.test>").await;

@@ -13,4 +13,4 @@ mod message;
 mod tracker;
 
 pub use message::{Message, Origin};
-pub use tracker::{Observation, Sighting, Tracker, mark_sent};
+pub use tracker::{Observation, Tracker, mark_sent};

@@ -2,6 +2,7 @@
 
 use meros_objects::Key;
 use meros_objects::kinds::alert_receiver::Alert;
+use meros_objects::problem::ProblemKind;
 use meros_proto::time::Timestamp;
 use serde::Serialize;
 
@@ -16,7 +17,7 @@ pub struct Origin<'a> {
     pub receiver: &'a Key,
 }
 
-/// The body of a webhook, apart from its `text`.
+/// The body of a webhook, apart from its `text` and `content`.
 #[derive(Debug, Serialize)]
 pub struct Message {
     cluster: Option<String>,
@@ -70,7 +71,7 @@ impl Message {
         let entry = Entry {
             id: format!("{}-test", now.as_millis()),
             status: Status::Test,
-            kind: "alert".to_owned(),
+            kind: ProblemKind::Alert.name().to_owned(),
             name: origin.receiver.title(),
             state: "tested".to_owned(),
             detail: "this receiver gets the alerts of Meros".to_owned(),

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meros_objects::kinds::alert_receiver::Alert;
+use meros_objects::problem::{Problem, ProblemKind};
 use meros_proto::time::{Mono, Now};
 
 /// The most alerts of a receiver. One more counts the others.
@@ -20,25 +21,13 @@ const ALERTS_MAX: usize = 100;
 const NAME_CHARS_MAX: usize = 200;
 const DETAIL_CHARS_MAX: usize = 400;
 
-/// An entry of the list of what needs attention.
-#[derive(Debug, Clone)]
-pub struct Sighting {
-    pub kind: &'static str,
-    /// Identifies what has the problem, also when its name changes.
-    pub subject: String,
-    pub name: String,
-    /// What follows a comma is progress, and no new state.
-    pub state: String,
-    pub detail: String,
-}
-
-/// That list at one time.
+/// The list of what needs attention at one time.
 #[derive(Debug, Clone, Default)]
 pub struct Observation {
     /// Causes come before their victims.
-    pub sightings: Vec<Sighting>,
+    pub problems: Vec<Problem>,
     /// The kinds of which some may be missing, so that their alerts can't end.
-    pub incomplete: Vec<&'static str>,
+    pub incomplete: Vec<ProblemKind>,
 }
 
 /// What one leader has seen for one receiver.
@@ -69,7 +58,7 @@ impl Tracker {
     /// Brings `alerts` up to date.
     pub fn observe(&mut self, now: Now, observation: &Observation, alerts: &mut Vec<Alert>) {
         let (mut before, mut left_out) = (std::mem::take(&mut self.present), 0);
-        for mut current in by_subject(&observation.sightings) {
+        for mut current in by_subject(&observation.problems) {
             let presence =
                 Presence::after(before.remove(&subject_of(&current)), &current, now.mono);
             let has_lasted = |since: &Mono| now.mono.since(*since) >= self.delay;
@@ -93,7 +82,7 @@ impl Tracker {
 
     fn count_others(&mut self, now: Now, count: usize, alerts: &mut Vec<Alert>) {
         let current = Alert {
-            kind: "cluster".to_owned(),
+            kind: ProblemKind::Cluster.name().to_owned(),
             subject: "alerts".to_owned(),
             name: "alerts".to_owned(),
             states: vec!["too many".to_owned()],
@@ -108,11 +97,12 @@ impl Tracker {
         }
     }
 
-    fn end_absent(&mut self, now: Now, incomplete: &[&str], alerts: &mut [Alert]) {
+    fn end_absent(&mut self, now: Now, incomplete: &[ProblemKind], alerts: &mut [Alert]) {
         let before = std::mem::take(&mut self.absent);
         for alert in alerts.iter_mut().filter(|it| it.ended.is_none()) {
             let subject = subject_of(alert);
-            if self.present.contains_key(&subject) || incomplete.contains(&alert.kind.as_str()) {
+            let is_unknown = incomplete.iter().any(|kind| kind.name() == alert.kind);
+            if self.present.contains_key(&subject) || is_unknown {
                 continue;
             }
             let since = before.get(&subject).copied().unwrap_or(now.mono);
@@ -143,13 +133,13 @@ pub fn mark_sent(alerts: &mut Vec<Alert>) {
 }
 
 /// An alert without id and times for each subject, in the order of the list.
-fn by_subject(sightings: &[Sighting]) -> Vec<Alert> {
+fn by_subject(problems: &[Problem]) -> Vec<Alert> {
     let (mut places, mut all) = (BTreeMap::new(), Vec::<Alert>::new());
-    for Sighting { kind, subject, name, state, detail } in sightings {
+    for Problem { kind, subject, name, state, detail } in problems {
         let subject = line(subject, NAME_CHARS_MAX);
         let at = *places.entry((*kind, subject.clone())).or_insert(all.len());
         if at == all.len() {
-            let (kind, name) = ((*kind).to_owned(), line(name, NAME_CHARS_MAX));
+            let (kind, name) = (kind.name().to_owned(), line(name, NAME_CHARS_MAX));
             all.push(Alert { kind, subject, name, ..Alert::default() });
         }
         let Alert { states, detail: details, .. } = &mut all[at];
@@ -202,9 +192,8 @@ mod tests {
         Now { mono: Mono::default() + time, wall: Timestamp::default() + time }
     }
 
-    fn sighting(subject: &str, state: &str) -> Sighting {
-        let (subject, state) = (subject.to_owned(), state.to_owned());
-        Sighting { kind: "app", name: subject.clone(), subject, state, detail: "why".into() }
+    fn problem(subject: &str, state: &str) -> Problem {
+        Problem::new(ProblemKind::App, subject, state, "why")
     }
 
     /// Each character of `seen` is one second of an app: `.` is well, `a` and `b` are states, `2` is both, and `?` is
@@ -222,10 +211,10 @@ mod tests {
                 '2' => vec!['a', 'b'],
                 state => vec![state],
             };
-            let sighting = |state| sighting("/web", &format!("{state}, {second} of 99 updated"));
+            let problem = |state| problem("/web", &format!("{state}, {second} of 99 updated"));
             let observation = Observation {
-                sightings: states.into_iter().map(sighting).collect(),
-                incomplete: if seen == '?' { vec!["app"] } else { Vec::new() },
+                problems: states.into_iter().map(problem).collect(),
+                incomplete: if seen == '?' { vec![ProblemKind::App] } else { Vec::new() },
             };
             tracker.observe(at(second), &observation, &mut alerts);
             assert!(alerts.len() <= 1, "{alerts:?}");
@@ -270,13 +259,8 @@ mod tests {
         let (mut tracker, mut alerts) = (Tracker::new(DELAY), Vec::new());
         let mut ids = BTreeSet::new();
         for (second, state) in ".aaabbb...".chars().enumerate() {
-            let sightings =
-                Vec::from_iter((state != '.').then(|| sighting("a", &state.to_string())));
-            tracker.observe(
-                at(second),
-                &Observation { sightings, incomplete: vec![] },
-                &mut alerts,
-            );
+            let problems = Vec::from_iter((state != '.').then(|| problem("a", &state.to_string())));
+            tracker.observe(at(second), &Observation { problems, incomplete: vec![] }, &mut alerts);
             ids.extend(alerts.iter().map(|it| it.id.clone()));
         }
         assert_eq!(ids.len(), 1);
@@ -288,8 +272,8 @@ mod tests {
     fn one_alert_counts_those_beyond_the_limit_until_there_is_room() {
         let (mut tracker, mut alerts) = (Tracker::new(DELAY), Vec::new());
         let mut observe = |seconds: std::ops::Range<usize>, first: usize| {
-            let apps = (first..ALERTS_MAX + 5).map(|it| sighting(&it.to_string(), "failing"));
-            let observation = Observation { sightings: apps.collect(), incomplete: Vec::new() };
+            let apps = (first..ALERTS_MAX + 5).map(|it| problem(&it.to_string(), "failing"));
+            let observation = Observation { problems: apps.collect(), incomplete: Vec::new() };
             let mut taken = Vec::new();
             for second in seconds {
                 tracker.observe(at(second), &observation, &mut alerts);
@@ -310,7 +294,7 @@ mod tests {
     #[test]
     fn users_text_is_one_short_line() {
         let detail = format!("a\r\nBcc: b\u{2028}{}", "ä".repeat(9_000));
-        let [alert] = &by_subject(&[Sighting { detail, ..sighting("a\nb", "failed") }])[..] else {
+        let [alert] = &by_subject(&[Problem { detail, ..problem("a\nb", "failed") }])[..] else {
             panic!("one subject");
         };
         assert!(alert.name == "a b" && alert.detail.starts_with("a  Bcc: b ä"));

@@ -1,8 +1,10 @@
 //! Connects [`Demands`] to the master's inputs and rounds.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_proto::ids::FrameworkId;
 use meros_proto::time::Now;
 
 use crate::allocator::NewOffer;
@@ -115,6 +117,13 @@ impl Master {
     pub(crate) fn unmet_demand(&mut self, now: Now) -> UnmetDemand {
         let (demands, cluster) = self.demands_and_cluster(now);
         demands.unmet(&cluster)
+    }
+
+    pub(crate) fn frameworks_with_demand(&self) -> BTreeSet<FrameworkId> {
+        let mut indexes = BTreeSet::new();
+        indexes.extend(self.demands.queue.iter().map(|(_, entry)| entry.framework));
+        let frameworks = indexes.into_iter().filter_map(|index| self.frameworks.all.get(index));
+        frameworks.map(|framework| framework.id.clone()).collect()
     }
 
     fn demands_and_cluster(&mut self, now: Now) -> (&mut Demands, Cluster<'_>) {

@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use meros_master_alerts::{Observation, Source, sighting};
-use meros_master_core::{Answer, Input, Snapshot};
-use meros_master_term::directory::{BATCH, MARATHON};
+use meros_master_alerts::{Observation, Source};
+use meros_master_core::{Answer, Input};
 use meros_master_term::low_priority::run_at_low_priority;
+use meros_objects::problem::ProblemKind;
 use meros_proto::caller::Caller;
-use meros_web::attention;
 use tokio::runtime::Handle;
 
-use super::{Finding, Survey};
+use super::{Survey, frameworks};
 use crate::api::Api;
 use crate::api::remote::{Asker, Remote};
 
@@ -21,11 +20,18 @@ const SETTLING: Duration = Duration::from_secs(60);
 /// Agents' findings come with their samples, and count from the next survey of usage.
 const SETTLING_SAMPLES: u32 = 3;
 /// The kinds of problems that a new leader learns from those.
-const REPORTED: [&str; 9] =
-    ["agent", "certificate", "framework", "gateway", "host", "master", "network", "route", "usage"];
-/// The kinds that are read from each framework.
-const OF_FRAMEWORKS: [(&str, &[&str]); 2] =
-    [(MARATHON, &["app", "pod", "plugin"]), (BATCH, &["job"])];
+const REPORTED: [ProblemKind; 10] = [
+    ProblemKind::Agent,
+    ProblemKind::Certificate,
+    ProblemKind::Framework,
+    ProblemKind::Gateway,
+    ProblemKind::Host,
+    ProblemKind::Master,
+    ProblemKind::Network,
+    ProblemKind::Route,
+    ProblemKind::TaskGroup,
+    ProblemKind::Usage,
+];
 
 pub(crate) struct AlertSource {
     api: Arc<Api>,
@@ -42,11 +48,16 @@ impl Source for AlertSource {
             let Ok(Answer::View(snapshot)) = asked else { return None };
             let observing = run_at_low_priority(move || {
                 let survey = Survey::new(&api, &snapshot, &remote, &runtime);
-                let (incomplete, unread) = gaps(&snapshot, &remote, is_new);
-                let observe = |caller: &Caller| {
-                    let all = unread.iter().cloned().chain(survey.seen_by(caller));
-                    let sightings = all.map(|it| sighting(it.problem, it.id)).collect();
-                    Observation { sightings, incomplete: incomplete.clone() }
+                let mut incomplete =
+                    Vec::from_iter(survey.gaps.iter().flat_map(|gap| gap.kinds).copied());
+                if is_new {
+                    // A framework that this leader doesn't know may be on its way.
+                    incomplete.extend(frameworks::unread(&remote).flat_map(|(_, gap)| gap.kinds));
+                    incomplete.extend(REPORTED);
+                }
+                let observe = |caller: &Caller| Observation {
+                    problems: survey.seen_by(caller),
+                    incomplete: incomplete.clone(),
                 };
                 callers.iter().map(observe).collect()
             });
@@ -59,22 +70,4 @@ impl AlertSource {
     pub(crate) fn new(api: &Arc<Api>) -> Arc<Self> {
         Arc::new(Self { api: Arc::clone(api), began: Instant::now() })
     }
-}
-
-/// The kinds that may be missing, and the frameworks whose silence would otherwise pass for good news.
-fn gaps(snapshot: &Snapshot, remote: &Remote, is_new: bool) -> (Vec<&'static str>, Vec<Finding>) {
-    let mut incomplete = if is_new { REPORTED.to_vec() } else { Vec::new() };
-    let mut unread = Vec::new();
-    for (name, kinds) in OF_FRAMEWORKS {
-        let Some(why) = remote.why_unread(name) else { continue };
-        let mut named = snapshot.frameworks.iter().filter(|it| &*it.spec.name == name);
-        if is_new || named.clone().next().is_some() {
-            incomplete.extend(kinds);
-        }
-        // One that is disconnected is in the list already.
-        unread.extend(named.find(|it| it.connected).map(|framework| {
-            Finding::of("/ui/framework", framework.id.as_str())(attention::of_unread(name, why))
-        }));
-    }
-    (incomplete, unread)
 }

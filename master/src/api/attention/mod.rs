@@ -1,11 +1,23 @@
-//! Gathers what needs attention, for the first page and for alerts. The rules are in [`meros_web::attention`].
+//! The one list of what needs attention, and its rules. `meros status`, pages, alerts and metrics all show this list.
 //!
-//! A [`Survey`] reads the cluster once, and then tells each caller the part that it may see. `meros status` reads the
-//! same through the routes, because it also works with Mesos and with earlier releases.
+//! Start at [`Survey`], which reads the cluster once and then tells each caller the part that it may see. The rules
+//! are functions of what was read, in one file for each topic.
+//!
+//! Invariant: what couldn't be read is named as a [`Gap`], so that nobody takes a short list for good news.
 
-mod for_alerts;
-mod objects;
 mod survey;
 
+mod frameworks;
+mod hosts;
+mod images;
+mod objects;
+mod task_groups;
+mod workloads;
+
+mod for_alerts;
+mod route;
+
 pub(crate) use for_alerts::AlertSource;
-pub(super) use survey::{Finding, Survey};
+pub(super) use hosts::of_brake;
+pub(super) use route::answer;
+pub(super) use survey::{Gap, Survey};

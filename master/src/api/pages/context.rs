@@ -22,7 +22,7 @@ use meros_web::{Button, Link, Scope, Search, Table, show};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
-use crate::api::attention::{Finding, Survey};
+use crate::api::attention::Survey;
 use crate::api::context::Api;
 use crate::api::remote::Remote;
 use crate::paths::Route;
@@ -79,9 +79,8 @@ impl Context {
     }
 
     /// What needs attention. Blocks the page's thread.
-    pub(super) fn findings(&self) -> Vec<Finding> {
+    pub(super) fn survey(&self) -> Survey<'_> {
         Survey::new(&self.api, &self.snapshot, &self.remote, &self.runtime)
-            .seen_by(&self.request.caller)
     }
 
     pub(super) fn remote_notices(&self) -> Markup {

@@ -7,6 +7,7 @@ mod grant;
 mod kind;
 pub mod kinds;
 mod object;
+pub mod problem;
 pub mod subnets;
 mod table;
 

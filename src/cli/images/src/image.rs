@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_api::images::{Copies, Pruned};
+use meros_api::images::Pruned;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::namespace;
@@ -17,7 +17,6 @@ use meros_objects::Spec;
 use meros_objects::kinds::image::{BuildPolicy, Image};
 use meros_proto::image_name::CLUSTER_REGISTRY;
 use meros_proto::spans;
-use meros_web::attention::{Problem, problem};
 use meros_web::show;
 use serde_json::json;
 
@@ -114,27 +113,6 @@ pub async fn run(order: Order) -> Result<(), Failure> {
         Order::Builder { builder: None, cluster } => outln!("{}", builder(&cluster.master).await?),
     }
     Ok(())
-}
-
-/// The images that are lost, or that the loss of one more server may take. Masters of 0.3.0 have none.
-pub async fn problems(master: &Api) -> Vec<Problem> {
-    let copies: Copies = master.get("/images/copies").await.unwrap_or_default();
-    let (state, remedy) = match &copies.silent_servers[..] {
-        [] => ("lost", "no server has all of it: push or deploy it again".to_owned()),
-        silent => (
-            "unavailable",
-            format!("it is incomplete without {}: start that, or push it again", silent.join(", ")),
-        ),
-    };
-    let lost = copies.lost.iter().map(|name| problem("image", name, state, remedy.clone()));
-    let endangered = (!copies.endangered.is_empty()).then(|| {
-        let detail = format!(
-            "most servers lack a part of {} of them, so the loss of one may lose it; servers fetch what they lack if their disks have room",
-            copies.endangered.len()
-        );
-        problem("cluster", "images", "too few copies", detail)
-    });
-    lost.chain(endangered).collect()
 }
 
 pub(crate) async fn builder(master: &str) -> Result<String, Failure> {

@@ -19,8 +19,7 @@ use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
 use meros_objects::Spec;
 use meros_objects::kinds::host_policy::HostPolicy;
-use meros_sdk::http::{Method, StatusCode};
-use meros_web::attention::Problem;
+use meros_sdk::http::Method;
 use serde_json::json;
 
 use super::{agent, masters, theft};
@@ -76,22 +75,8 @@ pub(crate) async fn run(verb: Verb) -> Result<(), Failure> {
     }
 }
 
-/// What `meros status` says of hosts. Nothing for earlier releases, and for users who may not see them.
-pub(crate) async fn problems(master: &Api) -> Vec<Problem> {
-    let Hosts { attention, .. } = master.get("/hosts?only=attention").await.unwrap_or_default();
-    let all = attention.into_iter();
-    all.map(|it| Problem { kind: "host", name: it.name, state: it.state, detail: it.detail })
-        .collect()
-}
-
 pub(crate) async fn read(master: &Api) -> Result<Vec<Host>, Failure> {
-    match master.get::<Hosts>("/hosts").await {
-        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
-            Err(Failure::new("the leading master runs a release before 0.4.0")
-                .hint("use `meros agent` and `meros master`"))
-        }
-        read => Ok(read?.hosts),
-    }
+    Ok(master.get::<Hosts>("/hosts").await?.hosts)
 }
 
 async fn list(quiet: Quiet, listing: &Listing) -> Result<(), Failure> {

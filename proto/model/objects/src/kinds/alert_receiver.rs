@@ -5,25 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::problem::ProblemKind;
 use crate::{Key, Kind, Object, Spec, Table, check_name};
-
-/// The kinds of problems that concern one namespace, or all of its workloads.
-const KINDS_OF_NAMESPACE: [&str; 11] = [
-    "alert",
-    "app",
-    "backup",
-    "certificate",
-    "framework",
-    "job",
-    "pod",
-    "route",
-    "token",
-    "usage",
-    "volume",
-];
-/// The other kinds. A namespace's receiver gets them only if it names them, and as far as members see them.
-const KINDS_OF_CLUSTER: [&str; 7] =
-    ["agent", "cluster", "gateway", "host", "master", "network", "plugin"];
 
 /// Restarts and deployments take less.
 const DELAY_SECONDS_DEFAULT: u64 = 60;
@@ -47,7 +30,8 @@ pub struct Receiver {
     pub to: Vec<String>,
     /// How long a problem, or its absence, has to last before it is sent. For a heartbeat, the time between two.
     pub delay_seconds: u64,
-    /// The kinds of problems that it gets. Empty: all that concern it.
+    /// The names of the kinds of problems that it gets. Empty: all that concern it. They stay text, so that a master
+    /// can read a receiver with a kind of a later release.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub kinds: Vec<String>,
 }
@@ -144,11 +128,11 @@ impl Receiver {
     }
 
     /// Whether it gets problems of `kind`. `namespace` is empty for a receiver of the cluster.
-    pub fn takes(&self, namespace: &str, kind: &str) -> bool {
+    pub fn takes(&self, namespace: &str, kind: ProblemKind) -> bool {
         match &self.kinds[..] {
             _ if self.channel == Channel::Heartbeat => false,
-            [] => namespace.is_empty() || KINDS_OF_NAMESPACE.contains(&kind),
-            kinds => kinds.iter().any(|it| it == kind),
+            [] => namespace.is_empty() || !kind.is_of_cluster(),
+            kinds => kinds.iter().any(|name| name == kind.name()),
         }
     }
 
@@ -170,7 +154,7 @@ impl Receiver {
         if self.channel == Channel::Heartbeat && !self.kinds.is_empty() {
             return Err("kinds: a heartbeat tells of no problems".to_owned());
         }
-        let known = [&KINDS_OF_NAMESPACE[..], &KINDS_OF_CLUSTER].concat();
+        let known = ProblemKind::ALL.map(ProblemKind::name);
         match self.kinds.iter().find(|it| !known.contains(&it.as_str())) {
             Some(other) => Err(format!("kinds: '{other:.80}' is none of {}", known.join(", "))),
             None => Ok(()),
@@ -281,13 +265,24 @@ mod tests {
             ("", &[][..], "agent", true),
             ("", &["app"], "agent", false),
             ("shop", &[], "app", true),
+            ("shop", &[], "image", true),
+            ("shop", &[], "task group", true),
+            ("shop", &["of a later release", "app"], "app", true),
             ("shop", &[], "agent", false),
             ("shop", &["agent"], "agent", true),
         ] {
             let kinds = Vec::from_iter(kinds.iter().map(ToString::to_string));
             let receiver = Receiver { kinds, ..Receiver::default() };
-            assert_eq!(receiver.takes(namespace, kind), expected, "{namespace} {kind}");
+            let takes = receiver.takes(namespace, ProblemKind::named(kind).unwrap());
+            assert_eq!(takes, expected, "{namespace} {kind}");
         }
+    }
+
+    #[test]
+    fn the_kinds_of_stored_receivers_keep_their_names() {
+        let names = "agent alert app backup certificate cluster framework gateway host job master network plugin pod \
+            route token usage volume";
+        assert!(Receiver::normalize(json!({"kinds": Vec::from_iter(names.split(' '))})).is_ok());
     }
 
     #[test]

@@ -14,7 +14,6 @@ use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_objects::Spec;
 use meros_objects::kinds::alert_receiver::{ClusterReceiver, Receiver};
 use meros_sdk::http::Method;
-pub use show::problems;
 
 /// Subcommands of `meros alert`.
 #[derive(Debug, clap::Subcommand)]

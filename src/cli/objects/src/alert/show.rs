@@ -1,4 +1,4 @@
-//! `meros alert list` and `show`, and the receivers that need attention.
+//! `meros alert list` and `show`.
 
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
@@ -10,15 +10,9 @@ use meros_cli_shared::output::table::Table;
 use meros_objects::kinds::alert_receiver::{Channel, ClusterReceiver, Receiver, Status};
 use meros_objects::{Object, Spec};
 use meros_proto::spans;
-use meros_web::attention::{Problem, of_receiver};
 use serde_json::json;
 
 use super::Scope;
-
-pub async fn problems(master: &Api) -> Result<Vec<Problem>, Failure> {
-    let all = all(master).await?;
-    Ok(all.iter().filter_map(|it| of_receiver(&it.key.title(), it.receiver_trouble())).collect())
-}
 
 pub(super) async fn list(scope: &Scope, listing: &Listing, quiet: Quiet) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);

@@ -1,4 +1,4 @@
-//! The backups of both kinds, as a table and as what needs attention.
+//! The backups of both kinds, as a table.
 
 use std::sync::Arc;
 
@@ -7,11 +7,8 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::ago;
 use meros_cli_shared::output::table::Table;
-use meros_objects::kinds::backup_health::Trouble;
 use meros_objects::{Event, Object};
 use meros_runtime::clock::Clock;
-use meros_sdk::http::StatusCode;
-use meros_web::attention::{self, Problem};
 use serde_json::json;
 
 pub(super) async fn print(
@@ -42,23 +39,6 @@ pub(super) async fn print(
     Ok(())
 }
 
-/// With the pause after a restore.
-pub async fn problems(master: &Api) -> Result<Vec<Problem>, Failure> {
-    let (objects, now) = (read(master).await?, Clock::start().now().wall);
-    let mut all = Vec::from_iter(objects.pause_notice().map(attention::of_pause));
-    for backup in objects.backups() {
-        for Trouble { state, detail } in objects.troubles_of_backup(backup, now) {
-            all.push(Problem {
-                kind: "backup",
-                name: backup.key.title(),
-                state: state.into(),
-                detail,
-            });
-        }
-    }
-    Ok(all)
-}
-
 pub(super) fn size(bytes: u64) -> String {
     match bytes {
         ..0x10_0000 => format!("{} KiB", bytes.div_ceil(1 << 10)),
@@ -73,11 +53,7 @@ pub(super) async fn read(master: &Api) -> Result<meros_objects::Table, Failure> 
         all.extend(master.get::<Vec<Arc<Object>>>("/objects/volumes").await?);
     }
     all.extend(master.get::<Vec<Arc<Object>>>("/objects/cluster-backups").await?);
-    match master.get::<Vec<Arc<Object>>>("/objects/pauses").await {
-        // Release 0.3.0 has no such kind.
-        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {}
-        pauses => all.extend(pauses?),
-    }
+    all.extend(master.get::<Vec<Arc<Object>>>("/objects/pauses").await?);
     let mut objects = meros_objects::Table::default();
     objects.apply(&Event::All(all));
     Ok(objects)

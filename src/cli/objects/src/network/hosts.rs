@@ -1,15 +1,13 @@
-//! The agents that take part in networks: for `meros network hosts`, `status` and `agent show`.
+//! The agents that take part in networks: for `meros network hosts`, `why` and `agent show`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_api::networks::{Host, Networks};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::{Agent, Agents};
-use meros_cli_shared::cluster::routes::Routes;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::table::Table;
-use meros_web::attention::{self, Problem};
 use serde_json::json;
 
 use super::OFF;
@@ -43,24 +41,6 @@ impl Hosts {
             lines.extend(problems.map(|(it, _)| format!("network of {}: {it}", host.name())));
         }
         lines
-    }
-
-    pub fn problems(&self, agents: &[Agent]) -> Vec<Problem> {
-        let agents =
-            agents.iter().map(|it| (&*it.id, (it.hostname.clone(), it.state().to_string())));
-        attention::of_networks(&self.0, &agents.collect())
-            .into_iter()
-            .map(|(_, problem)| problem)
-            .collect()
-    }
-
-    pub async fn gateways_without_tunnel(&self, master: &Api) -> Vec<Problem> {
-        if !attention::needs_tunnels(&self.0) {
-            return Vec::new();
-        }
-        // No app has this id, so the answer has no routes.
-        let Routes(answer) = Routes::of_app(master, "/").await;
-        answer.gateways.iter().filter_map(|it| attention::of_missing_tunnel(it, &self.0)).collect()
     }
 }
 

@@ -9,7 +9,6 @@ pub mod settings;
 mod trash;
 
 pub use evacuation::Evacuation;
-pub use trash::problems;
 
 use std::collections::BTreeMap;
 

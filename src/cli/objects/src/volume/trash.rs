@@ -12,7 +12,6 @@ use meros_objects::kinds::volume::{CopyOrder, Discarded, Found, Named, Storage, 
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec};
 use meros_sdk::http::{Method, StatusCode};
-use meros_web::attention::{Problem, of_writers};
 use serde_json::json;
 
 /// How long a command waits for an agent to take a copy out of the trash.
@@ -147,18 +146,6 @@ pub(super) fn find_candidate(
                 .hint(format!("`meros why {}` lists them", key.title())))
         }
     }
-}
-
-/// The volumes that are blocked, or have writers that shouldn't run side by side, as far as the caller may see them.
-pub async fn problems(master: &Api) -> Result<Vec<Problem>, Failure> {
-    let all: Vec<Object> = master.get("/objects/volumes").await?;
-    let blocked = |volume: &Object| {
-        let (name, detail) = (volume.key.title(), volume.volume_trouble()?);
-        Some(Problem { kind: "volume", name, state: "blocked".to_owned(), detail })
-    };
-    let crowded =
-        |volume: &Object| of_writers(&volume.key.title(), volume.volume_status().writer_warning());
-    Ok(all.iter().filter_map(blocked).chain(all.iter().filter_map(crowded)).collect())
 }
 
 /// The one entry with this id, or of the volume with this name in the place's namespace.

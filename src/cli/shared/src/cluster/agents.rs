@@ -18,7 +18,7 @@ pub struct Agents {
     pub slaves: Vec<Agent>,
     /// Those that have yet to register with a new master.
     pub recovered_slaves: Vec<Agent>,
-    /// Only their ids are known. Mesos and earlier releases don't list them.
+    /// Only their ids are known. Mesos doesn't list them.
     unreachable_slaves: Vec<Agent>,
 }
 
@@ -174,7 +174,7 @@ impl Agent {
 
     /// What follows from its state, and the way out. `None` if it is active.
     pub fn trouble(&self) -> Option<String> {
-        meros_web::attention::agent_trouble(&self.id, &self.state().to_string())
+        meros_api::agents::trouble(&self.id, &self.state().to_string())
     }
 
     pub fn state(&self) -> State {

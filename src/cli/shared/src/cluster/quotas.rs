@@ -2,7 +2,6 @@
 
 use meros_api::usage::{Problem, QuotaUse, VolumeUse};
 use meros_objects::Key;
-use meros_web::attention;
 
 use crate::client::api::Api;
 use crate::output::numbers::number;
@@ -11,7 +10,7 @@ use crate::output::numbers::number;
 pub struct Quotas(pub QuotaUse);
 
 impl Quotas {
-    /// Empty for masters before 0.4.0.
+    /// Empty if the master doesn't say.
     pub async fn read(master: &Api) -> Self {
         master.get("/usage/quotas").await.map(Self).unwrap_or_default()
     }
@@ -30,15 +29,6 @@ impl Quotas {
             Some(VolumeUse { disk, .. }) => format!("{disk:.1}"),
             None => String::new(),
         }
-    }
-
-    pub fn attention(self) -> impl Iterator<Item = attention::Problem> {
-        self.0.problems.into_iter().map(|Problem { name, state, detail, .. }| attention::Problem {
-            kind: "usage",
-            name,
-            state,
-            detail,
-        })
     }
 
     /// Sentences about an app itself, its namespace's quota, and whatever has exhausted one of its agents.

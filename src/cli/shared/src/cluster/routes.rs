@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use meros_api::gateways::{RouteView, View};
 use meros_objects::Key;
-use meros_web::attention::Problem;
 use tokio::time::{Instant, sleep};
 
 use crate::client::api::Api;
@@ -49,19 +48,6 @@ impl Routes {
             }
             sleep(LOOK_AGAIN).await;
         }
-    }
-
-    pub async fn attention(master: &Api) -> Result<Vec<Problem>, Failure> {
-        let answer: View = master.get("/gateways?only=attention").await?;
-        let all = answer.attention.into_iter().filter_map(|it| {
-            Some(Problem {
-                kind: it.known_kind()?,
-                name: it.name,
-                state: it.state,
-                detail: it.detail,
-            })
-        });
-        Ok(all.collect())
     }
 
     pub fn all(&self) -> impl Iterator<Item = &RouteView> {

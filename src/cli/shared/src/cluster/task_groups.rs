@@ -1,8 +1,6 @@
 //! The tasks that have one name in a framework other than Marathon and the batch framework, and wait or fail.
 
-use meros_api::offers::Demand;
 use meros_draft::json::items;
-use meros_web::attention::Problem;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -33,23 +31,5 @@ impl Outside {
             found.push(Self { demands: Demands::read(master, &id).await, id, name });
         }
         found
-    }
-
-    /// The groups that back off, and those that no agent can take.
-    pub fn problems(&self) -> impl Iterator<Item = Problem> {
-        self.demands.0.demands.iter().filter_map(|Demand { id, state, message, .. }| {
-            let (state, detail) = match state.as_str() {
-                "DELAYED" => {
-                    let cause = self
-                        .demands
-                        .refusal_of(id)
-                        .unwrap_or("it waits before it starts another task");
-                    ("failing", format!("in {}: {cause}", self.name))
-                }
-                "IMPOSSIBLE" => ("waiting", format!("in {}: {message}", self.name)),
-                _ => return None,
-            };
-            Some(Problem { kind: "task group", name: id.clone(), state: state.to_owned(), detail })
-        })
     }
 }

@@ -20,8 +20,9 @@ use serde_json::{Value, json};
 pub(crate) struct Flags {
     #[command(flatten)]
     listing: Listing,
+    // The master asks the batch framework. Scripts may still give its address.
     #[command(flatten)]
-    batch: BatchAddress,
+    _batch: BatchAddress,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -34,7 +35,7 @@ struct Info {
 }
 
 /// Prints the state of master, agents, tasks and Marathon. Fails if the master can't be reached.
-pub(crate) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> {
+pub(crate) async fn run(Flags { listing, .. }: Flags) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     // A standby answers with its own metrics. This request takes the client to the leader, unless the standby
     // forwards it: then `leader` does.
@@ -46,15 +47,15 @@ pub(crate) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> 
     // Marathon is optional: a cluster may run other frameworks only.
     let marathon_api = Api::marathon(&listing.cluster.marathon);
     let marathon = marathon_api.get::<Value>("/v2/info").await;
-    // One that didn't answer isn't waited for again.
-    let asked = marathon.as_ref().err().filter(|it| !it.is_answer()).map_or(Ok(&marathon_api), Err);
-    let findings = attention::find(&master, &agents, asked, &batch.api()).await;
+    let info = marathon.as_ref().ok();
+    let marathon_id = info.map(|info| info["frameworkId"].as_str().unwrap_or_default());
+    let list = attention::read(&master, marathon_id).await;
     if listing.format.is_data() {
         listing.format.print(&json!({
             "master": metrics.ok(),
             "marathon": marathon.ok(),
-            "attention": findings.problems,
-            "unchecked": findings.unchecked,
+            "attention": list.problems,
+            "unchecked": list.unchecked,
         }));
         return Ok(());
     }
@@ -77,7 +78,7 @@ pub(crate) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> 
         Err(failure) if failure.is_answer() => outln!("marathon    {failure}"),
         Ok(Err(_)) | Err(_) => outln!("marathon    none at {}", listing.cluster.marathon),
     }
-    attention::print(&findings, listing.format);
+    attention::print(&list, listing.format);
     Ok(())
 }
 

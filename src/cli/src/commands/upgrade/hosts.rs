@@ -121,7 +121,7 @@ pub(super) async fn installation_of(agent: &Agent) -> Result<Option<Installation
 }
 
 pub(super) fn is_absent(agent: &Agent) -> bool {
-    meros_web::attention::is_absent(&agent.state().to_string())
+    meros_api::agents::is_absent(&agent.state().to_string())
 }
 
 pub(super) async fn release_of(api: &Api) -> String {

@@ -27,7 +27,6 @@ use meros_proto::spans;
 pub use checks::{require_all_masters, require_fit};
 pub use package::{read_package, sha256};
 pub use status::cluster_version;
-pub(crate) use status::problem;
 
 /// How long a role may take until it works, unless `--timeout` says otherwise.
 pub const ROLE_TIMEOUT: &str = "2mins";

@@ -5,12 +5,9 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::table::Table;
-use meros_objects::Spec;
-use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_proto::cluster_version::ClusterVersion;
 use meros_sdk::http::{Method, StatusCode};
-use meros_web::attention::{self, Problem};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::hosts::{Host, Hosts};
 use super::{Flags, plan};
@@ -61,14 +58,6 @@ pub(super) async fn read(master: &Api) -> Result<Option<Upgrade>, Failure> {
 /// The version that decides which formats the cluster's roles store.
 pub async fn cluster_version(master: &Api) -> Result<u32, Failure> {
     Ok(read(master).await?.map_or(ClusterVersion::LAST_AUTOMATIC.0, |it| it.version))
-}
-
-/// What `meros status` says of an upgrade that isn't finalized.
-pub(crate) async fn problem(master: &Api) -> Option<Problem> {
-    let path = format!("/objects/{}", VersionOfCluster::KIND.plural);
-    // Mesos and earlier releases have no such object.
-    let versions: Value = master.get(&path).await.ok()?;
-    attention::of_upgrade(&versions[0]["status"])
 }
 
 fn too_old() -> Failure {

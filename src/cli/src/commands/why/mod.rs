@@ -146,7 +146,8 @@ impl Flags {
         let namespace = self.top_group_of(&found).filter(|_| !format.is_data());
         app::why::run(&self.listing.cluster, found, format).await?;
         if let Some(project) = project {
-            status::attention::print_jobs_of(&self.batch.api(), &project).await;
+            status::attention::print_jobs_of(&Api::master(&self.listing.cluster.master), &project)
+                .await;
         }
         if let Some(name) = namespace {
             objects::print_namespace(&self.listing.cluster, name).await;

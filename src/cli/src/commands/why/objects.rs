@@ -118,10 +118,8 @@ async fn print(cluster: &Cluster, kind: Kind, object: &Object) {
             facts::print([("last move", status.move_failure.unwrap_or_default())]);
         } else if [Secret::KIND.name, Config::KIND.name].contains(&kind.name) {
             facts::print([("used by", users(cluster, object).await)]);
-        } else if let Some(problem) =
-            meros_web::attention::of_receiver("", object.receiver_trouble())
-        {
-            facts::print([("state", problem.state), ("reason", problem.detail)]);
+        } else if let Some(trouble) = object.receiver_trouble() {
+            facts::print([("state", "failing".to_owned()), ("reason", trouble)]);
         }
     }
     facts::print([("changed", format!("{} ago", age_of(&object.updated)))]);
