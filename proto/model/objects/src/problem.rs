@@ -15,30 +15,51 @@ pub struct Problem {
     pub detail: String,
 }
 
-/// What sort of thing has a problem.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "docs/alerts.md describes the kinds")]
-pub enum ProblemKind {
-    Agent,
-    Alert,
-    App,
-    Backup,
-    Certificate,
-    Cluster,
-    Framework,
-    Gateway,
-    Host,
-    Image,
-    Job,
-    Master,
-    Network,
-    Plugin,
-    Pod,
-    Route,
-    TaskGroup,
-    Token,
-    Usage,
-    Volume,
+/// Declares the kinds, so that none can lack a name or be missing from `ALL`.
+macro_rules! kinds {
+    ($($kind:ident = $name:literal,)*) => {
+        /// What sort of thing has a problem.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum ProblemKind {
+            $(#[doc = $name] $kind,)*
+        }
+
+        impl ProblemKind {
+            /// All kinds, in the order of their names.
+            pub const ALL: [Self; [$($name),*].len()] = [$(Self::$kind),*];
+
+            /// The name for people and in APIs.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $name,)*
+                }
+            }
+        }
+    };
+}
+
+// Receivers and their alerts are stored with these names, so none may change.
+kinds! {
+    Agent = "agent",
+    Alert = "alert",
+    App = "app",
+    Backup = "backup",
+    Certificate = "certificate",
+    Cluster = "cluster",
+    Framework = "framework",
+    Gateway = "gateway",
+    Host = "host",
+    Image = "image",
+    Job = "job",
+    Master = "master",
+    Network = "network",
+    Plugin = "plugin",
+    Pod = "pod",
+    Route = "route",
+    TaskGroup = "task group",
+    Token = "token",
+    Usage = "usage",
+    Volume = "volume",
 }
 
 impl Problem {
@@ -56,56 +77,6 @@ impl Problem {
 }
 
 impl ProblemKind {
-    /// All kinds, in the order of their names.
-    pub const ALL: [Self; 20] = [
-        Self::Agent,
-        Self::Alert,
-        Self::App,
-        Self::Backup,
-        Self::Certificate,
-        Self::Cluster,
-        Self::Framework,
-        Self::Gateway,
-        Self::Host,
-        Self::Image,
-        Self::Job,
-        Self::Master,
-        Self::Network,
-        Self::Plugin,
-        Self::Pod,
-        Self::Route,
-        Self::TaskGroup,
-        Self::Token,
-        Self::Usage,
-        Self::Volume,
-    ];
-
-    /// Receivers and their alerts are stored with these names, so none may change.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Agent => "agent",
-            Self::Alert => "alert",
-            Self::App => "app",
-            Self::Backup => "backup",
-            Self::Certificate => "certificate",
-            Self::Cluster => "cluster",
-            Self::Framework => "framework",
-            Self::Gateway => "gateway",
-            Self::Host => "host",
-            Self::Image => "image",
-            Self::Job => "job",
-            Self::Master => "master",
-            Self::Network => "network",
-            Self::Plugin => "plugin",
-            Self::Pod => "pod",
-            Self::Route => "route",
-            Self::TaskGroup => "task group",
-            Self::Token => "token",
-            Self::Usage => "usage",
-            Self::Volume => "volume",
-        }
-    }
-
     /// Returns `None` for a misspelt name, and for a kind of a later release.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
