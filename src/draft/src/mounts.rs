@@ -32,12 +32,17 @@ enum Form {
     Parameter(&'static str, String),
 }
 
-/// Parses `-v`: `SOURCE:TARGET[:OPTIONS]`, where a source without a slash is a volume's name.
+/// Parses `-v`: `SOURCE:TARGET[:OPTIONS]`, where a source without a slash is a volume's name. A path alone is like an
+/// image's `VOLUME`.
 ///
 /// # Errors
 /// Not that syntax.
 pub fn volume(text: &str) -> Result<Mount, String> {
     let (source, target, options) = match Vec::from_iter(text.split(':'))[..] {
+        [target] if target.starts_with('/') => {
+            let form = Form::Parameter("volume", text.to_owned());
+            return Mount::new(format!("--volume {text}"), target, form);
+        }
         [source, target] => (source, target, "rw"),
         [source, target, options] => (source, target, options),
         _ => return Err("expecting SOURCE:TARGET or SOURCE:TARGET:ro".to_owned()),
@@ -311,9 +316,17 @@ mod tests {
     }
 
     #[test]
+    fn a_path_alone_is_a_volume_without_a_name() {
+        let mut draft = mounted(&[volume("/data")]);
+        volume("/data").unwrap().add_to(&mut draft, true).unwrap();
+        let parameters = json!([{"key": "volume", "value": "/data"}]);
+        assert_eq!(draft.get("container")["docker"]["parameters"], parameters);
+    }
+
+    #[test]
     fn a_mount_that_cannot_be_made_is_refused() {
         for (mount, says) in [
-            (volume("/data"), "expecting SOURCE:TARGET"),
+            (volume("data"), "expecting SOURCE:TARGET"),
             (volume("/a:/b:x"), "unknown mode"),
             (volume("/a:b"), "must be an absolute path"),
             (volume("./a:/b"), "neither an absolute path nor"),
