@@ -338,6 +338,9 @@ class Deploy(WithMember):
         self.assert_member_is_refused("deploy web --dry-run --domain other.test", "other.test")
         self.write("../taken.yaml", "services: {admin: {image: nginx, ports: ['5050:80'], restart: always}}")
         self.assert_refused(self.one, f"deploy -f {self.lan.folder}/taken.yaml --dry-run", "port 5050.* is taken")
+        self.write("layered/Dockerfile", "FROM shop-base:latest")
+        self.write("layered.yaml", "services: {base: {build: slow, image: shop-base, pull_policy: build}, top: {build: layered}}")
+        self.assert_member_is_refused("deploy -f layered.yaml --dry-run", "the image of another service: shop-base")
         self.write("socket.yaml", "services: {proxy: {image: nginx, volumes: ['/var/run/docker.sock:/docker.sock']}}")
         self.assert_member_is_refused("deploy -f socket.yaml --dry-run", "no agent has a Docker daemon")
 

@@ -1,6 +1,6 @@
 //! A service's `build`. Its image is one of the cluster's own, named after the project and the service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meros_draft::builds::{BuildSecret, Dockerfile, Recipe, check_secret_id, image_name};
 use meros_proto::image_name::CLUSTER_REGISTRY;
@@ -37,6 +37,7 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked<Option<String>> {
         .rsplit_once("-run-")
         .filter(|_| project.one_off.as_deref() == Some(name))
         .map_or(name, |it| it.0);
+    let sibling_images = sibling_images(service, name, node)?;
     let name = image_name(&format!("{}-{name:.40}", project.name));
     let image =
         format!("{CLUSTER_REGISTRY}/{}/{name}:latest", service.deployed.namespace_of(project));
@@ -45,13 +46,30 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked<Option<String>> {
         service.report.warn(build, "is ignored: agents pull 'image', unless --build is given");
         return Ok(None);
     }
-    let recipe = recipe(service, node, build)?;
+    let recipe = Recipe { sibling_images, ..recipe(service, node, build)? };
     match service.sources.builds.insert(image.clone(), recipe.clone()) {
         Some(other) if other != recipe => {
             Err(build.message(format_args!("another service's image would be named {name} too")))
         }
         _ => Ok(Some(image)),
     }
+}
+
+/// The names of the images that the project builds, apart from that of the service `own_name`.
+fn sibling_images(service: &Service<'_>, own_name: &str, own: &Node) -> Checked<BTreeSet<String>> {
+    let project = service.project;
+    let image_of = |name: &str, node: &Node| -> Checked<String> {
+        let named = node.text_at("image")?.map(|image| with_tag(image).to_owned());
+        Ok(named.unwrap_or_else(|| format!("{}-{name}", project.name)))
+    };
+    let mut images = BTreeSet::new();
+    for (name, node) in project.root.entries_at("services")? {
+        if node.get("build").is_some() {
+            images.insert(image_of(name, node)?);
+        }
+    }
+    images.remove(&image_of(own_name, own)?);
+    Ok(images)
 }
 
 fn with_tag(image: &str) -> &str {
@@ -98,6 +116,7 @@ fn recipe(service: &mut Service<'_>, node: &Node, build: &Node) -> Checked<Recip
             .iter()
             .map(|item| secret(service, item))
             .collect::<Checked<_>>()?,
+        ..Recipe::default()
     })
 }
 

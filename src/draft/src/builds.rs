@@ -1,6 +1,6 @@
 //! What an image is built from, as options or a Compose file say.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -13,6 +13,8 @@ pub struct Recipe {
     pub platform: Option<String>,
     /// By the ids that `RUN --mount=type=secret` names.
     pub secrets: BTreeMap<String, BuildSecret>,
+    /// The names that Docker Compose gives the images of the project's other services. No registry has those.
+    pub sibling_images: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -87,6 +87,7 @@ impl Inputs {
             target: self.target,
             platform: self.platform,
             secrets: self.secret.into_iter().collect(),
+            ..Recipe::default()
         })
     }
 }

@@ -70,24 +70,41 @@ impl Context {
         has_bind_mount(&self.dockerfile)
     }
 
-    /// A job has no credential with which it could pull one of the cluster's own images.
-    pub(super) fn check_base_images(&self) -> Result<(), Failure> {
-        let is_from = |line: &&str| {
-            line.trim_start().get(..5).is_some_and(|it| it.eq_ignore_ascii_case("from "))
-        };
-        match self
-            .dockerfile
-            .lines()
-            .filter(is_from)
-            .find(|it| it.contains(&format!(" {CLUSTER_REGISTRY}/")))
-        {
-            Some(line) => Err(Failure::new(format!(
-                "a build can't pull from the cluster's own registry: {line}"
-            ))
-            .hint("make that image a stage of this Dockerfile, or name it as SERVER:5050/images/NAMESPACE/NAME and build with --local")),
-            None => Ok(()),
+    /// A job has no credential with which it could pull one of the cluster's own images. For the name of
+    /// another service's image it would ask a public registry, where a stranger may have that name.
+    pub(super) fn check_base_images(&self, recipe: &Recipe) -> Result<(), Failure> {
+        for image in base_images(&self.dockerfile) {
+            let what = if image.starts_with(&format!("{CLUSTER_REGISTRY}/")) {
+                "a build can't pull from the cluster's own registry"
+            } else if recipe.sibling_images.contains(image.trim_end_matches(":latest")) {
+                "a build can't use the image of another service"
+            } else {
+                continue;
+            };
+            return Err(Failure::new(format!("{what}: {image}")).hint(
+                "make that image a stage of this Dockerfile, or name it as SERVER:5050/images/NAMESPACE/NAME and build with --local",
+            ));
         }
+        Ok(())
     }
+}
+
+/// The images that `FROM` and `COPY --from` name, without the Dockerfile's own stages.
+fn base_images(dockerfile: &str) -> Vec<&str> {
+    let (mut images, mut stages) = (Vec::new(), Vec::<&str>::new());
+    for line in dockerfile.lines() {
+        let mut words = line.split_whitespace();
+        let (image, stage) = match words.next().map(str::to_ascii_lowercase).as_deref() {
+            Some("from") => (words.find(|word| !word.starts_with("--")), words.nth(1)),
+            Some("copy") => (words.find_map(|word| word.strip_prefix("--from=")), None),
+            _ => continue,
+        };
+        images.extend(
+            image.filter(|image| !stages.iter().any(|stage| stage.eq_ignore_ascii_case(image))),
+        );
+        stages.extend(stage);
+    }
+    images
 }
 
 fn has_bind_mount(dockerfile: &str) -> bool {
@@ -107,6 +124,13 @@ fn read(file: &Path) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stages_are_no_base_images() {
+        let dockerfile = "FROM --platform=linux/amd64 base AS base\nRUN echo from x\n from Base\n\
+                          COPY --from=base /a /a\nCOPY --chown=1 --from=tools:1 /b /b\n";
+        assert_eq!(base_images(dockerfile), ["base", "tools:1"]);
+    }
 
     #[test]
     fn a_mount_without_another_type_is_a_bind_mount() {

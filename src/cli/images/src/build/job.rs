@@ -55,7 +55,7 @@ impl Job {
         cluster: &Cluster,
         batch: &Api,
     ) -> Result<Self, Failure> {
-        build.context.check_base_images()?;
+        build.context.check_base_images(build.recipe)?;
         let name = format!("build-{:.30}-{}", image_name(&build.tag.name), job::run::new_suffix());
         let id = match build.tag.namespace.as_str() {
             DEFAULT_NAMESPACE => name.clone(),

@@ -136,7 +136,10 @@ impl<'a> Build<'a> {
 
     /// Tags the image of one of `finished` that has the same sources, and returns its digest.
     pub async fn take_over(&self, finished: &[&Self]) -> Result<Option<String>, Failure> {
-        let Some(twin) = finished.iter().find(|it| it.recipe == self.recipe) else {
+        let is_twin = |other: &&&Self| {
+            other.source == self.source && other.recipe.secrets == self.recipe.secrets
+        };
+        let Some(twin) = finished.iter().find(is_twin) else {
             return Ok(None);
         };
         match self.registry.manifest(&twin.tag).await? {
