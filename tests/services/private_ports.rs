@@ -9,7 +9,7 @@ use crate::containers::{prints, server};
 use crate::forwarding::{closes, is_closed, is_open};
 use crate::http::text;
 use crate::lan::{Host, Lan, Plan, shell};
-use crate::marathon::{deploy, deployed, ids, running};
+use crate::marathon::{deploy, deployed, running};
 use crate::wait::until;
 
 /// A service on a host, with further `keys`.
@@ -155,26 +155,17 @@ async fn an_agent_without_nft_starts_only_the_tasks_whose_private_ports_it_can_c
 }
 
 #[tokio::test]
-async fn an_unchanged_file_restarts_no_service_that_an_earlier_release_left_open() {
+async fn a_port_is_closed_when_it_becomes_private_and_open_again_for_the_next_task() {
     let Some(lan) = Lan::start(Plan { agents: 1, strangers: 1, ..Plan::default() }).await else {
         return;
     };
     let (marathon, stranger) = (&lan.marathon.api, &lan.strangers[0]);
-    // The definition that `expose` had.
     let file = write(&lan, &json!({"db": service(&lan.hosts[0], json!({"ports": ["80"]}))}));
     lan.cli(&format!("compose up --monitor 0s {file}")).await;
-    let before = ids(&running(marathon, "/shop/db", 1).await);
-
-    write(&lan, &json!({"db": service(&lan.hosts[0], json!({"expose": [80]}))}));
-    let output = lan.cli(&format!("compose up --monitor 0s {file}")).await;
-    assert!(
-        output.contains("private ports of /shop/db are open") && output.contains("no differences"),
-        "{output}"
-    );
-    assert_eq!(ids(&running(marathon, "/shop/db", 1).await), before);
     is_open(stranger, host_port(&lan, "/shop/db").await).await;
 
-    lan.cli(&format!("compose up --monitor 0s --close-ports {file}")).await;
+    write(&lan, &json!({"db": service(&lan.hosts[0], json!({"expose": [80]}))}));
+    lan.cli(&format!("compose up --monitor 0s {file}")).await;
     let private = host_port(&lan, "/shop/db").await;
     is_open(&lan.hosts[0], private).await;
     is_closed(stranger, private);

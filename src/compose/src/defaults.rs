@@ -1,4 +1,4 @@
-//! Whose defaults a service has where its file says nothing: Docker Compose's, Swarm's or Marathon's.
+//! Whose defaults a service has where its file says nothing: Docker Compose's or Swarm's.
 //!
 //! Both tools read the same format, so a stack file is recognised by keys that only Swarm follows. A running
 //! service keeps its defaults, which are in a label: adding such a key to one service restarts no other.
@@ -22,8 +22,6 @@ use crate::report::Checked;
 
 /// The top-level key that chooses for all services.
 const KEY: &str = "x-meros-defaults";
-/// Why a key has no effect under [`Defaults::Marathon`].
-pub(crate) const KEPT: &str = "the service is as 0.2.0 deployed it, until x-meros-defaults is set";
 /// Keys of `deploy` that have no effect in Docker Compose.
 const SWARM_KEYS: [&str; 5] =
     ["placement", "update_config", "rollback_config", "endpoint_mode", "labels"];
@@ -32,16 +30,14 @@ const SWARM_KEYS: [&str; 5] =
 pub(crate) enum Defaults {
     Compose,
     Swarm,
-    /// Of a service that 0.2.0 deployed. Keys that this release didn't follow stay without effect, too.
-    Marathon,
 }
 
 /// What a cluster has and the command asks for, as far as that changes the mapping. The default is a new cluster.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Deployed {
-    /// The project's apps, by service.
-    apps: BTreeMap<String, Defaults>,
+    /// The project's apps, by service. `None`: the app has no label for its defaults.
+    apps: BTreeMap<String, Option<Defaults>>,
     /// What the project keeps until it is taken down. `None`: it has no service in a network; it gets bridges.
     pub fabric: Option<Fabric>,
     /// Whether the cluster has a batch framework.
@@ -195,11 +191,16 @@ impl Deployed {
         self.apps.contains_key(service)
     }
 
-    pub(crate) fn defaults(&self, name: &str, node: &Node, usual: Usual) -> Defaults {
+    /// Refuses an app without the label: any defaults would restart it, though its file may be unchanged.
+    pub(crate) fn defaults(&self, name: &str, node: &Node, usual: Usual) -> Checked<Defaults> {
         match (usual, self.apps.get(name).copied()) {
-            (Usual::Chosen(defaults), _) => defaults,
-            (_, had) if had != Some(Defaults::Marathon) && has_swarm_key(node) => Defaults::Swarm,
-            (Usual::Recognised(defaults), had) => had.unwrap_or(defaults),
+            (Usual::Chosen(defaults), _) => Ok(defaults),
+            (_, Some(None)) => Err(node.message(format_args!(
+                "release 0.2.0 has deployed it with defaults that no longer exist: set `{KEY}: compose` or \
+                 `swarm` in the file. That restarts it, so save first what it has outside of named volumes"
+            ))),
+            _ if has_swarm_key(node) => Ok(Defaults::Swarm),
+            (Usual::Recognised(defaults), had) => Ok(had.flatten().unwrap_or(defaults)),
         }
     }
 }
@@ -207,8 +208,9 @@ impl Deployed {
 impl Usual {
     pub(crate) fn of(project: &Project) -> Checked<Self> {
         let root = &project.root;
-        if let Some(name) = root.word_at(KEY, &["compose", "swarm"])? {
-            return Ok(Self::Chosen(Defaults::named(name)));
+        if let Some(defaults) = root.word_at(KEY, &["compose", "swarm"])?.and_then(Defaults::named)
+        {
+            return Ok(Self::Chosen(defaults));
         }
         let file = Path::new(&root.origin.name).file_name().unwrap_or_default().to_string_lossy();
         let is_overlay =
@@ -224,17 +226,15 @@ impl Usual {
 }
 
 impl Defaults {
-    fn named(name: &str) -> Self {
-        let mut all = [Self::Compose, Self::Swarm].into_iter();
-        all.find(|it| it.name() == Some(name)).unwrap_or(Self::Marathon)
+    fn named(name: &str) -> Option<Self> {
+        [Self::Compose, Self::Swarm].into_iter().find(|defaults| defaults.name() == name)
     }
 
     /// The value of the label.
-    pub(crate) fn name(self) -> Option<&'static str> {
+    pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Compose => Some("compose"),
-            Self::Swarm => Some("swarm"),
-            Self::Marathon => None,
+            Self::Compose => "compose",
+            Self::Swarm => "swarm",
         }
     }
 }

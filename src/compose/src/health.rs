@@ -4,7 +4,7 @@ use meros_draft::health::Timing;
 use meros_draft::units::duration;
 use meros_proto::labels::IMAGE_HEALTHCHECK;
 
-use crate::defaults::{Defaults, KEPT};
+use crate::defaults::Defaults;
 use crate::node::{Content, Node, count};
 use crate::report::Checked;
 use crate::service::Service;
@@ -25,7 +25,7 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         (Content::List(_), ["CMD", rest @ ..]) if !rest.is_empty() => {
             let line =
                 shlex::try_join(rest.iter().copied()).map_err(|error| test.message(error))?;
-            (line, service.defaults == Defaults::Marathon)
+            (line, false)
         }
         (Content::Text(command), _) => (command.clone(), true),
         _ => return Err(test.message("must be NONE, or CMD or CMD-SHELL and a command")),
@@ -49,14 +49,9 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
 
 /// The image's own check, with the times of `check`.
 fn of_image(service: &mut Service<'_>, check: Option<&Node>) -> Checked {
-    let usual = match (service.defaults, check) {
-        (Defaults::Compose, _) => "kill=false",
-        (Defaults::Swarm, _) => "",
-        (Defaults::Marathon, None) => return Ok(()),
-        (Defaults::Marathon, Some(check)) => {
-            service.report.warn(check, format_args!("is ignored without 'test': {KEPT}"));
-            return Ok(());
-        }
+    let usual = match service.defaults {
+        Defaults::Compose => "kill=false",
+        Defaults::Swarm => "",
     };
     let timing = check.map(timing).transpose()?.unwrap_or_default();
     service.label(IMAGE_HEALTHCHECK, &timing.image_label(usual));

@@ -4,7 +4,7 @@
 //! differently than with Docker, is in a [`Report`].
 //!
 //! Invariants: every key is mapped or reported; the same files and the same [`Deployed`] always give the same
-//! definitions, and for a service of 0.2.0 the one that it has.
+//! definitions.
 
 #![allow(missing_docs, reason = "only the crates of this workspace use it")]
 

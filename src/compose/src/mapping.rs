@@ -15,7 +15,6 @@ use meros_proto::labels::{COMPOSE_DEFAULTS, DNS_OWN_NAMES, ENV_PREFIX, LINKS};
 use meros_services::labels;
 use serde_json::{Value, json};
 
-use crate::defaults::Defaults;
 use crate::files::{read_text, shown};
 use crate::kind::Kind;
 use crate::node::{Content, Node};
@@ -137,9 +136,7 @@ fn identity(service: &mut Service<'_>) -> Checked {
         service.set("dependencies", Value::from_iter(names.apps_before.iter().map(id)), node);
     }
     service.label(SERVICE_LABEL, name);
-    if let Some(defaults) = service.defaults.name() {
-        service.label(COMPOSE_DEFAULTS, defaults);
-    }
+    service.label(COMPOSE_DEFAULTS, service.defaults.name());
     // Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
     service.label(ENV_PREFIX, "MARATHON_");
     for (label, values) in [
@@ -175,10 +172,8 @@ fn image(service: &mut Service<'_>) -> Checked {
     if node.is_on("tty")? {
         service.set("tty", true, node);
     }
-    let usual = (service.defaults != Defaults::Marathon).then_some(STOP_GRACE);
-    if let Some(grace) = node.parse_at("stop_grace_period", duration)?.or(usual) {
-        service.set("taskKillGracePeriodSeconds", seconds(grace), node);
-    }
+    let grace = node.parse_at("stop_grace_period", duration)?.unwrap_or(STOP_GRACE);
+    service.set("taskKillGracePeriodSeconds", seconds(grace), node);
     Ok(())
 }
 

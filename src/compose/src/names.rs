@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::defaults::{Defaults, KEPT};
+use crate::defaults::Defaults;
 use crate::ids::{is_dns_name, segment};
 use crate::kind::{COMPLETED, Kind};
 use crate::networks::{self, Attachment, Fabric};
@@ -58,7 +58,6 @@ pub(crate) struct ServiceNames {
     /// The most dots in a name of another service in its networks.
     pub(crate) dots: usize,
     is_app: bool,
-    takes_dots: bool,
 }
 
 impl ServiceNames {
@@ -74,24 +73,19 @@ impl ServiceNames {
     /// Returns whether the service has that name now.
     fn add_alias(&mut self, network: &str, alias: &str, at: &Node, report: &mut Report) -> bool {
         let alias = alias.to_ascii_lowercase();
-        if !self.is_valid(&alias) {
-            let rule = match alias.split('.').all(is_dns_name) && !self.takes_dots {
-                true => KEPT,
-                false => {
-                    "names have at most 63 letters, digits, - and _ between dots, and 128 in all"
-                }
-            };
+        if !is_valid_alias(&alias) {
+            let rule =
+                "names have at most 63 letters, digits, - and _ between dots, and 128 in all";
             report.warn(at, format_args!("the name {alias:?} won't resolve: {rule}"));
             return false;
         }
         self.aliases.insert(format!("{network}/{alias}"));
         true
     }
+}
 
-    fn is_valid(&self, alias: &str) -> bool {
-        let has_parts = alias.len() <= DOTTED_BYTES_MAX && alias.split('.').all(is_dns_name);
-        is_dns_name(alias) || self.takes_dots && has_parts
-    }
+fn is_valid_alias(alias: &str) -> bool {
+    alias.len() <= DOTTED_BYTES_MAX && alias.split('.').all(is_dns_name)
 }
 
 /// The names of the active services, by their keys in the file.
@@ -132,7 +126,7 @@ impl<'a> Names<'a> {
         names
     }
 
-    fn add(&mut self, &Member { name, node, kind, defaults }: &Member<'a>) -> Checked {
+    fn add(&mut self, &Member { name, node, kind, .. }: &Member<'a>) -> Checked {
         let invalid = || node.message("a service's name needs 1 to 63 letters, digits, -, _ or .");
         let segment = segment(name).ok_or_else(invalid)?;
         if kind == Kind::App && ["restart", "tasks", "versions"].contains(&segment.as_str()) {
@@ -143,23 +137,20 @@ impl<'a> Names<'a> {
                 node.message(format_args!("has the same id as {other}, {segment}: rename one"))
             );
         }
-        let (is_app, takes_dots) = (kind == Kind::App, defaults != Defaults::Marathon);
-        self.0
-            .insert(name, ServiceNames { segment, is_app, takes_dots, ..ServiceNames::default() });
+        let is_app = kind == Kind::App;
+        self.0.insert(name, ServiceNames { segment, is_app, ..ServiceNames::default() });
         Ok(())
     }
 
     fn join_networks(
         &mut self,
         project: &Project,
-        &Member { name, node, defaults, .. }: &Member<'_>,
+        &Member { name, node, .. }: &Member<'_>,
         fabric: Fabric,
         report: &mut Report,
     ) -> Checked {
         let own = self.service(name);
-        let hostname = node
-            .text_at("hostname")?
-            .filter(|it| defaults != Defaults::Marathon && own.is_valid(it));
+        let hostname = node.text_at("hostname")?.filter(|it| is_valid_alias(it));
         let (groups, attachment) = networks::joined(project, node, fabric, report)?;
         own.attachment = attachment;
         for (network, aliases) in groups {

@@ -2,7 +2,6 @@
 
 use meros_proto::placeholders;
 
-use crate::defaults::Defaults;
 use crate::node::{Node, switch};
 use crate::report::Checked;
 use crate::service::Service;
@@ -96,7 +95,7 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         .items_at("dns_opt")?
         .iter()
         .any(|it| it.text().is_ok_and(|it| it.starts_with("ndots")));
-    if service.names.dots > 0 && !has_own && service.defaults != Defaults::Marathon {
+    if service.names.dots > 0 && !has_own {
         service.parameter("dns-option", &format!("ndots:{}", service.names.dots + 1));
     }
     for (name, limit) in node.entries_at("ulimits")? {

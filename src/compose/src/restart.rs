@@ -5,7 +5,7 @@ use std::time::Duration;
 use meros_draft::restarts::{self, Condition};
 use meros_draft::units::duration;
 
-use crate::defaults::{Defaults, KEPT};
+use crate::defaults::Defaults;
 use crate::kind::Kind;
 use crate::node::{Node, count};
 use crate::report::Checked;
@@ -88,14 +88,6 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
             service.set("maxLaunchDelaySeconds", DOCKER_DELAY_MAX_SECONDS, from);
         }
         None => {}
-    }
-    if service.defaults == Defaults::Marathon {
-        let condition = policy.condition.filter(|it| it.0 != Condition::Always).map(|it| it.1);
-        if let Some(at) = condition.or(policy.attempts.map(|it| it.1)) {
-            let text = format!("is ignored, and the task is restarted whenever it ends: {KEPT}");
-            service.report.warn(at, text);
-        }
-        return Ok(());
     }
     let has_policy = service.defaults == Defaults::Swarm
         || node.get("deploy.restart_policy").is_some()

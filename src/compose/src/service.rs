@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use meros_draft::{Draft, push};
 use serde_json::{Value, json};
 
-use crate::defaults::{Defaults, Deployed, KEPT};
+use crate::defaults::{Defaults, Deployed};
 use crate::folders::Plan;
 use crate::kind::Kind;
 use crate::names::ServiceNames;
@@ -74,7 +74,7 @@ impl Service<'_> {
     /// Why Swarm's templates have no effect in it.
     pub(crate) fn without_templates(&self) -> Option<&'static str> {
         match self.kind {
-            Kind::App => (self.defaults == Defaults::Marathon).then_some(KEPT),
+            Kind::App => None,
             Kind::Job | Kind::LikelyJob => Some("the service is a job"),
         }
     }

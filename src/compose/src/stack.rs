@@ -106,7 +106,7 @@ impl Stack {
                 defaults,
                 draft: Draft::default(),
                 published: &mut published,
-                embeds_configs: defaults == Defaults::Marathon || deployed.embeds_configs(name),
+                embeds_configs: deployed.embeds_configs(name),
                 values: if is_selected { &mut self.values } else { &mut unused },
                 sources: if is_selected { &mut self.sources } else { &mut unsent },
                 report: if is_selected { report } else { &mut unheard },
@@ -229,7 +229,7 @@ fn active<'a>(
         if profiles.is_empty() || wanted.iter().any(|it| *it == "*" || profiles.contains(it)) {
             let kind = kinds.kind(name, node, project, deployed);
             let defaults = match kind {
-                Kind::App => deployed.defaults(name, node, usual),
+                Kind::App => deployed.defaults(name, node, usual)?,
                 // Both agree on all that a job has.
                 Kind::Job | Kind::LikelyJob => Defaults::Compose,
             };

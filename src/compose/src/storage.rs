@@ -8,7 +8,6 @@ use meros_draft::{mounts, named_volumes, push};
 use meros_proto::placeholders;
 use serde_json::json;
 
-use crate::defaults::{Defaults, KEPT};
 use crate::files::PASTED_HAS_NO_FILES;
 use crate::folder_mounts::Folder;
 use crate::implied_volumes;
@@ -158,14 +157,7 @@ pub(crate) fn has_persistent(project: &Project, service: &Node) -> bool {
 }
 
 fn read<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Mount<'a>> {
-    let mut mount = if item.is_map() { long(service, item) } else { short(service, item) }?;
-    if service.defaults == Defaults::Marathon && (mount.selinux.is_some() || mount.must_exist) {
-        service
-            .report
-            .warn(item, format_args!("SELinux labels and create_host_path are ignored: {KEPT}"));
-        (mount.selinux, mount.must_exist) = (None, false);
-    }
-    Ok(mount)
+    if item.is_map() { long(service, item) } else { short(service, item) }
 }
 
 /// `[SOURCE:]TARGET[:OPTIONS]`

@@ -66,7 +66,6 @@ fn a_deployed_service_keeps_its_defaults_unless_its_own_keys_or_the_file_choose(
     for (a, top, had, wanted) in [
         (plain, "", Some("compose"), Some("compose")),
         (marked, "", Some("compose"), Some("swarm")),
-        (marked, "", None, None),
         (plain, "x-meros-defaults: compose", None, Some("compose")),
     ] {
         let text = format!("services: {{a: {a}, b: {marked}}}\n{top}");
@@ -74,13 +73,13 @@ fn a_deployed_service_keeps_its_defaults_unless_its_own_keys_or_the_file_choose(
     }
 }
 
-/// `0.2.0.json` is what that release's `meros compose config` prints for `0.2.0.yaml`.
 #[test]
-fn services_of_release_0_2_0_keep_their_definitions() {
-    let wanted: Value = serde_json::from_str(include_str!("0.2.0.json")).expect("JSON");
-    let deployed = Deployed::of(wanted["apps"].as_array().expect("apps").iter());
-    let files = [("c.yaml", &include_bytes!("0.2.0.yaml")[..])];
-    assert_eq!(map_for(&files, &Selection::default(), &deployed).group, wanted);
+fn a_service_without_the_label_is_not_restarted_until_the_file_chooses() {
+    for service in ["{image: x}", "{image: x, deploy: {endpoint_mode: vip}}"] {
+        let mapped = update(&format!("services: {{a: {service}}}"), None);
+        assert!(mapped.findings.contains("set `x-meros-defaults: compose`"), "{service}");
+        assert_eq!(mapped.group["apps"], json!([]), "{service}");
+    }
 }
 
 #[test]
@@ -91,13 +90,11 @@ fn a_service_keeps_configs_in_its_definition_if_it_has_them_there() {
     };
     let mut without_objects = Deployed::default();
     without_objects.stores_configs = false;
-    let of_0_2_0 = json!({"labels": {"MEROS_COMPOSE_SERVICE": "a"}});
-    for first in [app_in(&without_objects), app_in(&Deployed::of([&of_0_2_0].into_iter()))] {
-        assert_eq!(
-            (&first["fetch"][0]["uri"], &first["secrets"]),
-            (&json!("data:;base64,aGk="), &Value::Null)
-        );
-        assert_eq!(app_in(&Deployed::of([&first].into_iter())), first);
-    }
+    let first = app_in(&without_objects);
+    assert_eq!(
+        (&first["fetch"][0]["uri"], &first["secrets"]),
+        (&json!("data:;base64,aGk="), &Value::Null)
+    );
+    assert_eq!(app_in(&Deployed::of([&first].into_iter())), first);
     assert!(!app_in(&Deployed::default()).to_string().contains("aGk="));
 }

@@ -13,7 +13,6 @@ mod inspect;
 mod jobs;
 mod networks;
 mod one_off;
-mod open_ports;
 mod orphans;
 mod pins;
 mod projects;

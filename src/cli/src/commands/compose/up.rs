@@ -25,7 +25,6 @@ use super::changes::{ChangeFlags, Removal};
 use super::docker_volumes::Adoptions;
 use super::jobs::{Runner, Wait};
 use super::networks::Pending;
-use super::open_ports;
 use super::pins::{self, Lookup};
 use super::running::{Running, read_group, service_of};
 use super::sources::Unsent;
@@ -46,9 +45,6 @@ pub(super) struct UpFlags {
     /// Wait until all apps are healthy and all jobs have ended, also with --detach
     #[arg(long)]
     wait: bool,
-    /// Also restart services whose only change is that a port becomes private
-    #[arg(long)]
-    close_ports: bool,
     /// If Docker has a volume of the project on several agents, use the data on this one. May be repeated
     #[arg(long, value_name = "AGENT")]
     volumes_on: Vec<String>,
@@ -122,7 +118,7 @@ pub(super) async fn run(
     Box::pin(pins::pin(&cluster.master, &mut stack, &before, lookup)).await;
     let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
-    let mut checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
+    let mut checked = preview(&stack, (&marathon, batch)).await?;
     let volumes = match Adoptions::find(&flags.change.cluster.master, &stack, &up.volumes_on).await
     {
         Err(failure) if up.volumes_on.is_empty() && joining::lacks_masters(&failure) => {
@@ -153,7 +149,7 @@ pub(super) async fn run(
         let stored = values.store(&mut stack).await?;
         stored.iter().filter(|_| !flags.change.is_silent()).for_each(|line| outln!("{line}"));
         if !stored.is_empty() || has_built {
-            checked = preview(&stack, &before, (&marathon, batch), up, &flags).await?;
+            checked = preview(&stack, (&marathon, batch)).await?;
         }
     } else if !stack.values.is_empty() && !flags.hides_changes {
         errln!(
@@ -191,23 +187,8 @@ pub(super) async fn run(
 }
 
 /// Has the frameworks check all definitions, and compare them with what they have.
-async fn preview(
-    stack: &Stack,
-    before: &Running,
-    (marathon, batch): (&Api, &Api),
-    up: &UpFlags,
-    flags: &ChangeFlags,
-) -> Result<Preview, Failure> {
-    let (mut definitions, locate) = (stack.definitions(), |path: &str| stack.locate(path));
-    if !up.close_ports {
-        // A client of its own, whose warnings aren't printed a second time.
-        open_ports::keep(
-            &Api::marathon(&flags.change.cluster.marathon),
-            &before.group,
-            &mut definitions,
-        )
-        .await;
-    }
+async fn preview(stack: &Stack, (marathon, batch): (&Api, &Api)) -> Result<Preview, Failure> {
+    let (definitions, locate) = (stack.definitions(), |path: &str| stack.locate(path));
     let mut changes = match stack.apps.is_empty() {
         true => Vec::new(),
         false => apply::preview(marathon, "/v2/preview/apps", &definitions, &locate).await?,
