@@ -44,21 +44,6 @@ fn every_command_and_option_of_a_release_is_still_there() {
 }
 
 #[test]
-fn backup_with_a_file_is_still_that_of_the_masters() {
-    for (line, expected) in [
-        ("backup file", "master backup file"),
-        ("backup --master m --marathon=n file", "master backup --master m --marathon=n file"),
-        ("backup -- list", "master backup -- list"),
-        ("restore file", "master restore file"),
-        ("backup --master m", "backup list --master m"),
-        ("backup rm nightly", "backup rm nightly"),
-    ] {
-        let words = line.split(' ').map(OsString::from).collect();
-        assert_eq!(grammar::spell_out(crate::command(), words).1.join(" ".as_ref()), expected);
-    }
-}
-
-#[test]
 fn the_help_has_groups_and_no_old_spellings() {
     let help = crate::command().render_help().to_string();
     for (part, is_there) in [

@@ -74,7 +74,7 @@ async fn a_backup_restores_apps_and_adopts_tasks_after_all_masters_are_lost() {
     let before = processes(&marathon, 7).await;
     assert!(before.is_superset(&first));
     let backup = folder.path().join("backup").display().to_string();
-    cli.run(&["backup", &backup]).expect("two masters are left");
+    cli.run(&["master", "backup", &backup]).expect("two masters are left");
     // The backup doesn't know this agent or its id.
     all.push(start("agent", 2, &["--join", &join(&for_agents)]));
     cli.shows(&["agents"], " active", 3).await;
@@ -86,7 +86,7 @@ async fn a_backup_restores_apps_and_adopts_tasks_after_all_masters_are_lost() {
         std::fs::remove_dir_all(master.disk.join("work")).expect("it is the test's own");
     }
     let work_dir = all[1].disk.join("work").display().to_string();
-    cli.run(&["restore", &backup, "--work-dir", &work_dir]).expect("the backup is whole");
+    cli.run(&["master", "restore", &backup, "--work-dir", &work_dir]).expect("the backup is whole");
     all[1].restart_without("--join");
     all.extend([3, 5].map(|number| start("master", number, &["--join", &join(&for_masters)])));
     cli.shows(&["masters"], "standby", 2).await;

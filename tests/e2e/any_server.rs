@@ -70,7 +70,7 @@ async fn apps_are_changed_through_a_standby_marathon_that_requires_a_password() 
     first.stop().await;
     check(&run("", &["frameworks", "teardown", "mara"]).await, 1, &["short for marathon"]);
     check(&run("", &["frameworks", "teardown", "marathon"]).await, 0, &["is removed"]);
-    check(&run("", &["drain", "S0"]).await, 0, &["is drained"]);
+    check(&run("", &["agent", "drain", "S0"]).await, 0, &["is drained"]);
 
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);

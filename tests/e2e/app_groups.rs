@@ -245,8 +245,11 @@ async fn a_pod_that_any_release_has_stored_is_found_with_its_volumes() {
         let home = Home::new();
         let (backup, work_dir) = (release.path("pod-backup"), home.join("master"));
         check(
-            &Process::run(&home, &["restore", &backup.to_string_lossy(), "--work-dir", &work_dir])
-                .await,
+            &Process::run(
+                &home,
+                &["master", "restore", &backup.to_string_lossy(), "--work-dir", &work_dir],
+            )
+            .await,
             0,
             &[],
         );

@@ -125,7 +125,7 @@ async fn names_are_completed_from_the_cluster() {
         ("app scale sh", "shop/web"),
         ("app show /", "/shop/web"),
         ("logs shop_", "shop_web.instance-"),
-        ("drain ", "127.0.0.1"),
+        ("rm sh", "shop/web"),
         ("agent drain ", "127.0.0.1"),
         ("volume move d", "db"),
         ("volume move db --to ", "127.0.0.1"),

@@ -27,7 +27,7 @@ async fn tasks_leave_a_drained_agent_until_it_is_reactivated() {
     let dev = Dev::start(&["--agents", "2"]).await;
     dev.is_whole().await;
     deploy(&dev.marathon, &sleeper("/moving", 4)).await;
-    let drained = dev.verb(&["drain", "127.0.0.1", "--grace", "1secs"]).await;
+    let drained = dev.verb(&["agent", "drain", "127.0.0.1", "--grace", "1secs"]).await;
     assert_eq!(drained.code, Some(0), "{drained:?}");
     assert!(drained.stdout.contains(" is drained; "), "{drained:?}");
     let on = |tasks: &[Value]| {
@@ -44,7 +44,7 @@ async fn tasks_leave_a_drained_agent_until_it_is_reactivated() {
     assert_eq!((&drained["active"], &drained["deactivated"]), (&json!(false), &json!(true)));
     assert_eq!(drained["drain_info"]["state"], "DRAINED");
 
-    let back = dev.verb(&["reactivate", "127.0.0.1"]).await;
+    let back = dev.verb(&["agent", "reactivate", "127.0.0.1"]).await;
     assert_eq!(back.code, Some(0), "{back:?}");
     registered(&dev.master, 2).await;
     dev.stop().await;

@@ -241,9 +241,11 @@ async fn jobs_and_runs_of_any_release_are_found_again() {
 
         let (backup, work_dir) =
             (release.path("batch-backup"), home.join(&format!("master-{compared}")));
-        let restored =
-            Process::run(&home, &["restore", &backup.to_string_lossy(), "--work-dir", &work_dir])
-                .await;
+        let restored = Process::run(
+            &home,
+            &["master", "restore", &backup.to_string_lossy(), "--work-dir", &work_dir],
+        )
+        .await;
         assert_eq!(restored.code, Some(0), "{restored:?}");
         let mut master = Role::start(&home, "master", &["--work-dir", &work_dir]).await;
         let mut batch = Role::start(

@@ -215,7 +215,7 @@ async fn a_cluster_is_recovered_from_one_master_or_from_a_backup() {
     let weights = json!([{"role": "important", "weight": 2.0}]);
     masters[leads].api.put("/weights", &weights).await.expect(200);
     let (at, copy) = (masters[leads].address(), home.join("copy"));
-    let made = Process::run(&home, &["backup", &copy, "--master", &at]).await;
+    let made = Process::run(&home, &["master", "backup", &copy, "--master", &at]).await;
     assert_eq!(made.code, Some(0), "{made:?}");
 
     for mut lost in masters.drain(1..) {
@@ -247,7 +247,7 @@ async fn a_cluster_is_recovered_from_one_master_or_from_a_backup() {
     }
 
     let restored = home.join("restored");
-    let order = ["restore", &copy, "--work-dir", &restored];
+    let order = ["master", "restore", &copy, "--work-dir", &restored];
     let done = Process::run(&home, &order).await;
     assert_eq!(done.code, Some(0), "{done:?}");
     let again = Process::run(&home, &order).await;

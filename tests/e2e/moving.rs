@@ -69,7 +69,7 @@ async fn a_single_instance_serves_throughout_a_drain_and_a_global_app_ends_last(
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let line = ["drain", host(&before[0])];
+    let line = ["agent", "drain", host(&before[0])];
     let drained = tokio::select! {
         drained = dev.verb(&line) => drained,
         () = watch => unreachable!(),
@@ -81,7 +81,7 @@ async fn a_single_instance_serves_throughout_a_drain_and_a_global_app_ends_last(
     );
     assert_ne!(host(&running(&dev.marathon, "web", 1).await[0]), host(&before[0]));
     running(&dev.marathon, "logs", 1).await;
-    check(&dev.verb(&["reactivate", host(&before[0])]).await, 0, &[]);
+    check(&dev.verb(&["agent", "reactivate", host(&before[0])]).await, 0, &[]);
     running(&dev.marathon, "logs", 2).await;
     dev.stop().await;
 }
@@ -92,12 +92,16 @@ async fn a_drain_that_is_stuck_can_be_cancelled_or_ends_at_its_deadline() {
     dev.is_whole().await;
     let pinned = json!({"constraints": [["hostname", "IS", "127.0.0.1"]]});
     let before = deploy(&dev.marathon, &with(sleeper("/pinned", 1), pinned)).await;
-    check(&dev.verb(&["drain", "127.0.0.1", "--no-wait"]).await, 0, &["draining"]);
+    check(&dev.verb(&["agent", "drain", "127.0.0.1", "--no-wait"]).await, 0, &["draining"]);
     let drain = waits_for(&dev.master, "waits for an agent with room").await;
     assert!((500.0..=600.0).contains(&drain["remaining_seconds"].as_f64().unwrap()), "{drain}");
-    check(&dev.verb(&["reactivate", "127.0.0.1"]).await, 1, &["meros agent drain --cancel"]);
+    check(
+        &dev.verb(&["agent", "reactivate", "127.0.0.1"]).await,
+        1,
+        &["meros agent drain --cancel"],
+    );
 
-    check(&dev.verb(&["drain", "127.0.0.1", "--cancel"]).await, 0, &["offered again"]);
+    check(&dev.verb(&["agent", "drain", "127.0.0.1", "--cancel"]).await, 0, &["offered again"]);
     until("an empty queue", async || {
         let queue = dev.marathon.get("/v2/queue").await;
         if list(&queue["queue"]).is_empty() { Ok(()) } else { Err(queue) }
@@ -105,9 +109,13 @@ async fn a_drain_that_is_stuck_can_be_cancelled_or_ends_at_its_deadline() {
     .await;
     assert_eq!(ids(&running(&dev.marathon, "pinned", 1).await), ids(&before));
 
-    check(&dev.verb(&["drain", "127.0.0.1", "--deadline", "2s"]).await, 0, &["is drained"]);
+    check(
+        &dev.verb(&["agent", "drain", "127.0.0.1", "--deadline", "2s"]).await,
+        0,
+        &["is drained"],
+    );
     running(&dev.marathon, "pinned", 0).await;
-    check(&dev.verb(&["reactivate", "127.0.0.1"]).await, 0, &[]);
+    check(&dev.verb(&["agent", "reactivate", "127.0.0.1"]).await, 0, &[]);
     assert_ne!(ids(&running(&dev.marathon, "pinned", 1).await), ids(&before));
     dev.stop().await;
 }
@@ -136,7 +144,7 @@ async fn a_drain_outlasts_master_and_marathon_and_ends_when_an_agent_joins() {
 
     let second = roles.agent(2, &[]).await;
     roles.agents.push(second);
-    let line = ["drain", "127.0.0.1", "--master", &roles.master.address()];
+    let line = ["agent", "drain", "127.0.0.1", "--master", &roles.master.address()];
     check(&Process::run(&roles.home, &line).await, 0, &["is drained"]);
     assert_eq!(host(&running(&marathon.api, "one", 1).await[0]), "127.0.0.2");
     marathon.stop().await;
@@ -164,10 +172,10 @@ async fn a_job_may_finish_during_a_drain_and_is_repeated_after_the_deadline() {
     };
 
     let agent = began(1).await;
-    check(&dev.verb(&["drain", &agent, "--deadline", "0.5s"]).await, 0, &["is drained"]);
-    check(&dev.verb(&["reactivate", &agent]).await, 0, &[]);
+    check(&dev.verb(&["agent", "drain", &agent, "--deadline", "0.5s"]).await, 0, &["is drained"]);
+    check(&dev.verb(&["agent", "reactivate", &agent]).await, 0, &[]);
     let agent = began(2).await;
-    check(&dev.verb(&["drain", &agent, "--deadline", "1h", "--no-wait"]).await, 0, &[]);
+    check(&dev.verb(&["agent", "drain", &agent, "--deadline", "1h", "--no-wait"]).await, 0, &[]);
     waits_for(&dev.master, "the job may finish").await;
     std::fs::write(&go, "").unwrap();
     check(&job.ended().await, 0, &[]);

@@ -41,12 +41,12 @@ async fn commands_set_quota_weights_and_reservations() {
         (vec!["web".into(), "2.5".into()], vec!["db".into(), "3".into()])
     );
 
-    done(verb("reserve 127.0.0.1 --role web --resources cpus:0.5").await);
+    done(verb("agent reserve 127.0.0.1 --role web --resources cpus:0.5").await);
     let listed = done(verb("roles").await);
     assert_eq!(row(&listed, "web").last().map(String::as_str), Some("0.5"), "{listed}");
     let listed = done(verb("agents --wide").await);
     assert!(listed.contains("web:0.5") && listed.contains("VERSION"), "{listed}");
-    done(verb("unreserve 127.0.0.1 --role web --resources cpus:0.5").await);
+    done(verb("agent unreserve 127.0.0.1 --role web --resources cpus:0.5").await);
     assert!(!done(verb("agents --wide").await).contains("web:0.5"));
 
     let shown = done(verb("frameworks show marathon").await);

@@ -84,7 +84,11 @@ async fn data_is_deleted_only_after_a_question_or_with_a_warning() {
     dev.marathon.post("/v2/apps", &unhealthy).await.expect(201);
     check(&run(&dev, "app show shop/db").await, 0, &["data (5 MiB), persistent"]);
     until_stored(&dev, "db", 1).await;
-    check(&typing(&dev, "n", "drain --gone S0").await, 1, &["gives up the data", "shop_db#data"]);
+    check(
+        &typing(&dev, "n", "agent drain --gone S0").await,
+        1,
+        &["gives up the data", "shop_db#data"],
+    );
 
     for (name, verb, is_typed) in [
         ("db", "app remove", false),
@@ -139,10 +143,10 @@ async fn a_database_that_was_left_out_of_its_group_is_not_lost_without_a_questio
 async fn tasks_that_cannot_move_first_are_killed_only_after_a_question() {
     let dev = Dev::start(&["--agents", "2"]).await;
     dev.is_whole().await;
-    check(&dev.verb(&["drain", "S0"]).await, 0, &["is drained"]);
-    check(&dev.verb(&["drain", "S0", "--cancel"]).await, 1, &["meros agent reactivate"]);
+    check(&dev.verb(&["agent", "drain", "S0"]).await, 0, &["is drained"]);
+    check(&dev.verb(&["agent", "drain", "S0", "--cancel"]).await, 1, &["meros agent reactivate"]);
     let before = ids(&deploy(&dev.marathon, &sleeper("/web", 1)).await);
-    let line = format!("drain S1 --master {}", dev.master.address);
+    let line = format!("agent drain S1 --master {}", dev.master.address);
     check(&typing(&dev, "n", &line).await, 1, &["the only active agent", "nothing was changed"]);
     let host = text(&running(&dev.marathon, "web", 1).await[0]["host"]).to_owned();
     check(&dev.verb(&["maintenance", "schedule", &host, "--in", "1h"]).await, 0, &["planned"]);

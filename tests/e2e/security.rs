@@ -162,7 +162,7 @@ async fn the_example_lets_everybody_work_and_hides_the_reservations_of_other_rol
         ("alice", "exec /bob/db true", true),
         ("alice", "quota set alice --limit cpus:9", false),
         ("alice", "master tokens", false),
-        ("prometheus", "backup all", false),
+        ("prometheus", "master backup all", false),
     ] {
         let ran = cluster.run(user, &Vec::from_iter(line.split(' '))).await;
         let is_refused = ran.as_ref().is_err_and(|why| why.to_lowercase().contains("authorized"));

@@ -130,7 +130,7 @@ async fn dev_and_what_commands_save_from_it_are_private() {
     .await;
     shell(&format!(
         "cd {saved}; export HOME=$PWD XDG_CONFIG_HOME=$PWD; meros={}
-        $meros backup backup; $meros debug bundle bundle.tar.gz; $meros context set other --master 127.0.0.1:5050",
+        $meros master backup backup; $meros debug bundle bundle.tar.gz; $meros context set other --master 127.0.0.1:5050",
         env!("CARGO_BIN_EXE_meros")
     ));
     let found = readable("0", &saved);

@@ -265,11 +265,11 @@ class Faults(unittest.TestCase):
         self.cluster.meros("app", "scale", WEB, "2")
         for host in self.cluster.agents:
             began = time.monotonic()
-            self.cluster.meros("drain", host.address)
+            self.cluster.meros("agent", "drain", host.address)
             self.report(f"{host} is drained after {time.monotonic() - began:.1f} s")
             hosts = list(self.cluster.tasks(WEB).values())
             self.assertEqual((len(hosts), host in hosts), (2, False))
-            self.cluster.meros("reactivate", host.address)
+            self.cluster.meros("agent", "reactivate", host.address)
         self.cluster.meros("app", "scale", WEB, "3")
         self.recover()
         self.assertEqual(self.load.web.failures(self.began) + self.load.https.failures(self.began), [])
@@ -302,9 +302,9 @@ class Faults(unittest.TestCase):
         # nginx runs once on a host, so its replacement needs a host without it.
         meros(f"app scale {WEB} 2")
         drained = next(host for host in tasks().values() if host is not self.database_host)
-        self.cluster.meros("drain", drained.address)
+        self.cluster.meros("agent", "drain", drained.address)
         self.assertNotIn(drained, tasks().values())
-        self.cluster.meros("reactivate", drained.address)
+        self.cluster.meros("agent", "reactivate", drained.address)
         meros(f"app scale {WEB} 3")
         for host, pid in old.items():
             wait_for("the old gateway's end", lambda host=host, pid=pid: not host.run(f"readlink /proc/{pid}/exe || :"))

@@ -86,7 +86,7 @@ async fn check_changes(agent_flags: &str) {
     deployed(marathon, &update).await;
 
     let tasks = running(marathon, "/web", 3).await;
-    lan.cli(&format!("drain {}", text(&tasks[0]["host"]))).await;
+    lan.cli(&format!("agent drain {}", text(&tasks[0]["host"]))).await;
     until("the drained task's successor", async || match running(marathon, "/web", 3).await {
         now if now.iter().all(|task| task["host"] != tasks[0]["host"]) => Ok(()),
         now => Err(json!(now)),

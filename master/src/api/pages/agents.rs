@@ -118,7 +118,7 @@ pub(super) fn show(cx: &Context) -> Page {
         .with(offers(cx, id))
 }
 
-/// Names what a drain can't move, as `meros drain` does.
+/// Names what a drain can't move, as `meros agent drain` does.
 fn drain_question(cx: &Context, id: &AgentId, name: &str) -> String {
     let mut question = format!("Move or end all tasks on {name}, and start no new ones there?");
     let volumes = objects::visible_to(&cx.api, &cx.request, "volume");
@@ -127,7 +127,7 @@ fn drain_question(cx: &Context, id: &AgentId, name: &str) -> String {
     if !volumes.is_empty() {
         question += &format!(
             " The data of the {volumes} stays on this host, so its tasks stop until you reactivate the host. \
-             The command meros drain {name} --move-volumes takes the data along."
+             The command meros agent drain {name} --move-volumes takes the data along."
         );
     }
     let here = cx.tasks().map(|it| it.1).filter(|it| it.agent == *id && !is_terminal(it.state));

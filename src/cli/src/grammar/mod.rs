@@ -1,7 +1,7 @@
 //! The grammar of the command line: `meros NOUN VERB`.
 //!
 //! [`assemble`] builds the tree of commands, with the usual aliases of nouns and verbs. [`spell_out`] turns what is not
-//! in the tree into what is: shortcuts, the commands of earlier releases, and nouns without a verb.
+//! in the tree into what is: shortcuts and nouns without a verb.
 
 mod guesses;
 mod help;
@@ -64,17 +64,12 @@ const VERB_ALIASES: &[(&str, &str, &[&str])] = &[
     ("tasks", "ps", &[]),
 ];
 
-/// Words that stand for a noun and a verb: Docker's habits, and the commands of release 0.2.0.
+/// Words that stand for a noun and a verb: Docker's habits.
 const SHORTCUTS: &[(&str, [&str; 2])] = &[
     ("ls", ["app", "list"]),
     ("rm", ["app", "remove"]),
     ("inspect", ["app", "show"]),
     ("ps", ["task", "list"]),
-    ("drain", ["agent", "drain"]),
-    ("reactivate", ["agent", "reactivate"]),
-    ("reserve", ["agent", "reserve"]),
-    ("unreserve", ["agent", "unreserve"]),
-    ("restore", ["master", "restore"]),
 ];
 
 /// Adds the commands of this crate to `root`, which has the roles. Verbs of a role's noun go below the role.
@@ -110,9 +105,6 @@ pub fn spell_out(mut root: Command, mut words: Vec<OsString>) -> (Command, Vec<O
     at += usize::from(is_help);
     if let Some((_, whole)) = SHORTCUTS.iter().find(|(short, _)| *short == word(&words, at)) {
         words.splice(at..=at, whole.map(OsString::from));
-    }
-    if is_backup_to_file(&root, &words, at) {
-        words.insert(at, "master".into());
     }
     let typed = word(&words, at).to_owned();
     let Some(noun) = root.find_subcommand(&typed) else { return (root, words) };
@@ -170,20 +162,6 @@ pub(crate) fn with_shortcuts(root: Command) -> Command {
     });
     let copies = Vec::from_iter(copies);
     root.subcommands(copies)
-}
-
-/// `meros backup FILE` is older than the noun.
-fn is_backup_to_file(root: &Command, words: &[OsString], at: usize) -> bool {
-    let noun = root.find_subcommand("backup").filter(|_| word(words, at) == "backup");
-    let old = root.find_subcommand("master").and_then(|it| it.find_subcommand("backup"));
-    let Some((noun, old)) = noun.zip(old) else { return false };
-    let old = old.clone().mut_args(|it| it.global(true));
-    let next = skip_options(words, at + 1, &[root, &old]);
-    match word(words, next) {
-        "-" | "--" => true,
-        it if it == "help" || it.starts_with('-') => false,
-        it => next < words.len() && noun.find_subcommand(it).is_none(),
-    }
 }
 
 fn other_names(noun: &str) -> Option<&'static [&'static str]> {

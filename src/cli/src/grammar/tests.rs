@@ -35,7 +35,7 @@ fn all_spellings_lead_to_one_command() {
         ("app stop a", "app suspend"),
         ("app scale a=1 b=2,app scale a 1", "app scale"),
         ("agents,agents --wide --master m,agent ls,nodes,agent --context c list", "agent list"),
-        ("drain a --gone,agent drain a,agents drain a", "agent drain"),
+        ("agent drain a --gone,agents drain a", "agent drain"),
         ("agent --port 1", "agent"),
         ("gateways,gateway ls", "gateway list"),
         ("gateway --port 1", "gateway"),
@@ -63,7 +63,8 @@ fn a_mistake_starts_no_role_and_lists_nothing() {
         ("stack deploy -c a.yml a", "`compose up FILE`"),
         ("network connect a web", "--network-add NETWORK"),
         ("compose pause", "`compose stop`"),
-        ("help drain", "Usage: agent drain"),
+        ("help rm", "Usage: app remove"),
+        ("drain a", "`agent drain`"),
         ("--context", "a value is required"),
     ] {
         let error = parsed(line).expect_err(line).replace("meros ", "");
