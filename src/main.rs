@@ -72,7 +72,7 @@ enum Verb {
     /// Follow a changed address of this host. systemd runs it at each boot
     #[command(hide = true)]
     FollowAddress(setup::FollowAddress),
-    /// Upgrade this host alone, if `meros upgrade` can't: from release 0.3.0, or without an agent
+    /// Upgrade this host alone, if `meros upgrade` can't because it has no agent
     UpgradeHost(setup::UpgradeHost),
     /// Do one step of `meros upgrade` on this host. Its agent runs it
     #[command(hide = true, subcommand, name = meros_agent::upgrade_step::VERB)]

@@ -151,8 +151,8 @@ impl FetchAhead {
         Ok(())
     }
 
-    /// Adds their values to the references in the images of `spec`. False: the master hasn't granted one, because it
-    /// is of release 0.3.0 or the request names no role. The images then wait for the launch.
+    /// Adds their values to the references in the images of `spec`. False: the master hasn't granted one, because
+    /// the request names no role. The images then wait for the launch.
     async fn resolve_credentials(&self, spec: &mut LaunchSpec) -> Result<bool, String> {
         let Some(info) = spec.info.as_deref_mut() else { return Ok(true) };
         for (place, secret) in Vec::from_iter(places::mutable::of_container(info)) {

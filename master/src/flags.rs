@@ -11,6 +11,7 @@ use clap::ArgAction;
 use meros_master_core::allocator::Sorter;
 use meros_master_core::registry::VERSION;
 use meros_objects::kinds::network_pool::NetworkPool;
+use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::required::Required;
 use meros_proto::v1::DomainInfo;
 use meros_proto::{json, sizes, spans};
@@ -79,7 +80,7 @@ pub struct Flags {
     /// For tests of upgrades: behave like a release that supports the registry's operations up to
     /// this version.
     #[arg(long, env = "MEROS_REGISTRY_VERSION", hide = true, default_value_t = VERSION,
-          value_parser = clap::value_parser!(u32).range(1..=i64::from(VERSION)))]
+          value_parser = clap::value_parser!(u32).range(i64::from(ClusterVersion::OLDEST.0)..=i64::from(VERSION)))]
     pub registry_version: u32,
 
     /// Protocols for tools and frameworks once the cluster has certificates: `prefer` allows TLS

@@ -39,7 +39,6 @@ use meros_master_usage as usage;
 use meros_master_usage::Usage;
 use meros_master_volumes as volumes;
 use meros_objects::kinds::host_policy::HostPolicy;
-use meros_proto::cluster_version::Gate;
 use meros_proto::ids::MasterId;
 use meros_proto::link::agent_link_server::AgentLinkServer;
 use meros_runtime::client::role::RoleClient;
@@ -150,7 +149,6 @@ impl Leadership {
         follow_masters(&term, membership)?;
         if config.init && !has_trust {
             let order = TrustOrder::Establish(trust::create_authority());
-            // Refused while an older master is a member. Retried at the next start.
             if let Ok(Answer::Refused(why)) =
                 api.ask(true, |reply| Input::OrderTrust { reply, order }).await
             {
@@ -236,7 +234,7 @@ fn start_features(
     if config.replace_dead_hosts {
         let (objects, policy) = (term.objects.clone(), HostPolicy { replace_dead: true });
         term.spawn(async move {
-            objects.create_policy(HostPolicy::NAME, policy, Gate::HostPolicy).await;
+            objects.create_policy(HostPolicy::NAME, policy).await;
         });
     }
     let allows_root = config.root_submissions && !term.guard.has_acls();

@@ -246,7 +246,7 @@ async fn run_role(
     let sign_on = SignOn::new(Arc::clone(&secrets), Arc::clone(&tokens), identities.clone());
     let history = Recorder::new(objects.clone());
     let recording = Arc::clone(&history).run();
-    let trimming = store::trim_histories(store.clone(), objects.clone());
+    let trimming = store::trim_histories(store.clone());
     let following = AbortOnDropHandle::new(spawn(async {
         tokio::join!(following, OptionFuture::from(checking), recording, trimming);
     }));

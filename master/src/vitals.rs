@@ -32,7 +32,7 @@ impl Vitals {
         Self::new(sent, now.as_millis().saturating_sub(age), report.heartbeat.certificate_until)
     }
 
-    /// `None` if it doesn't answer, or runs an earlier release.
+    /// `None` if it doesn't answer.
     pub(crate) async fn of_master(client: &RoleClient, address: &str) -> Option<Self> {
         let request =
             Request::get(Route::Health.path()).header(HEADER, "").body(role::whole("")).ok()?;

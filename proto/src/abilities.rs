@@ -39,11 +39,11 @@ pub enum Ability {
     DockerLogDrivers,
     /// Its OCI runtimes.
     DockerRuntimes,
-    /// The users beside root whose tasks may have `userns=host`. Without the entry, only a daemon has that option.
+    /// The users beside root whose tasks may have `userns=host`.
     TrustedUsers,
     /// Both runtimes give tasks the GPUs of CDI files.
     Gpus,
-    /// It supervises jobs, stores their outputs, and runs them as their owners.
+    /// It supervises jobs, stores their outputs, and runs them as their owners. All agents do, but release 0.4.0 asks.
     Jobs,
 }
 

@@ -61,15 +61,16 @@ impl ErrorCode {
         }
     }
 
-    /// That of a response. Releases before 0.4.0 send no header, so without one the body decides.
+    /// That of a response. Without the header, the body decides for the codes that may come without one.
     pub fn of(status: u16, header: Option<&str>, body: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|code| match header {
             Some(name) => code.name() == name,
-            None => code.earlier_phrases(status).iter().any(|phrase| body.contains(phrase)),
+            None => code.phrases(status).iter().any(|phrase| body.contains(phrase)),
         })
     }
 
-    fn earlier_phrases(self, status: u16) -> &'static [&'static str] {
+    /// Mesos and Marathon send no header, and neither does the registry of images. The SDK's driver sees none.
+    fn phrases(self, status: u16) -> &'static [&'static str] {
         match (self, status) {
             (Self::NoLeader, 500..600) => &[
                 "has no contact with the others",
@@ -80,13 +81,6 @@ impl ErrorCode {
             ],
             (Self::LeaderSilent, 500..600) => &["Connection to leader timed out"],
             (Self::TlsRequired, 400) => &["speaks TLS only"],
-            (Self::ClocksDiffer, 401) => &["clocks differ"],
-            (Self::AnonymousExec, 403) => &["--anonymous-exec"],
-            (Self::RecoveryKeyExists, 409) => &["recovery key already"],
-            (Self::WouldTakeOver, 409) => &["would take over"],
-            (Self::HasOutsideMembers, 409) => &["still has rights"],
-            (Self::HasReservation, 409) => &["still has a reservation"],
-            (Self::HasDependents, 409) => &[" depends on "],
             _ => &[],
         }
     }

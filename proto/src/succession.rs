@@ -18,7 +18,7 @@ pub const HOLD: Duration = Duration::from_secs(20);
 /// A client gives a request up after this time.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// The least time between two requests of a client. Masters of 0.2.0 and of Mesos answer at once.
+/// The least time between two requests of a client. Masters of Mesos answer at once.
 pub const PAUSE: Duration = Duration::from_secs(1);
 
 /// The path and query of a request that waits for a term after this one.

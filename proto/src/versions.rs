@@ -14,6 +14,9 @@ pub const MARATHON_VERSION: &str = "1.11.0";
 /// Our own version: `meros --version` and the `Server` header.
 pub const MEROS_VERSION: &str = env!("CARGO_PKG_VERSION");
 
+/// The oldest release whose roles work beside this one's.
+pub const OLDEST_RELEASE: &str = "0.4.0";
+
 /// The value of the `Server` header of every component.
 pub const SERVER_HEADER: &str = concat!("Meros/", env!("CARGO_PKG_VERSION"));
 
@@ -41,7 +44,7 @@ pub const PROTOCOL_MAX: u32 = 1;
 /// The feature in the Hello of an agent that answers `Fetch`.
 pub const FETCH_AHEAD: &str = "fetch-ahead";
 
-/// The feature in the Hello of an agent that takes `RoutedTasks`, and of a master that sends them.
+/// The feature in the Hello of agents and masters without which release 0.4.0 leaves out `RoutedTasks`.
 pub const ROUTED_TASKS: &str = "routed-tasks";
 
 /// The feature in the Hello of a master that lets frameworks outside of namespaces run tasks as root.
@@ -67,21 +70,48 @@ pub fn hello() -> Hello {
     }
 }
 
-/// Checks that whoever said hello speaks a version that this build does.
+/// Checks that whoever said hello can work beside this build.
 ///
 /// # Errors
-/// It doesn't, or said nothing: what it is to be told.
-pub fn greeted(hello: Option<&Hello>) -> Result<u32, String> {
-    let agreed = hello.and_then(|hello| agree(hello.protocol_min, hello.protocol_max));
-    agreed.ok_or_else(|| {
-        format!("this master speaks versions {PROTOCOL_MIN} to {PROTOCOL_MAX} of the protocol")
-    })
+/// It can't, or said nothing. The reason makes sense in the logs of both ends.
+pub fn greeted(hello: Option<&Hello>) -> Result<(), String> {
+    let (min, max) = hello.map_or((0, 0), |hello| (hello.protocol_min, hello.protocol_max));
+    if agree(min, max).is_none() {
+        return Err(format!(
+            "the protocol versions {min} to {max} don't overlap with {PROTOCOL_MIN} to {PROTOCOL_MAX} \
+             of release {MEROS_VERSION}"
+        ));
+    }
+    hello.map_or(Ok(()), |hello| check_release(&hello.version))
+}
+
+/// Checks that a role of `release` works beside this build. A text that names no release passes.
+///
+/// # Errors
+/// It is older than [`OLDEST_RELEASE`]: the reason names the upgrade step.
+pub fn check_release(release: &str) -> Result<(), String> {
+    let numbers = numbers_of(release);
+    match numbers.is_empty() || numbers >= numbers_of(OLDEST_RELEASE) {
+        true => Ok(()),
+        false => Err(too_old(&format!("release {release:.32}"))),
+    }
+}
+
+/// The refusal of a role that runs `what`, which is older than [`OLDEST_RELEASE`].
+pub fn too_old(what: &str) -> String {
+    format!(
+        "{what} doesn't work beside release {MEROS_VERSION}: upgrade all hosts to {OLDEST_RELEASE} first, \
+         while their tasks keep running"
+    )
+}
+
+/// The numbers at the beginning of a release's name, by which releases are ordered.
+pub fn numbers_of(release: &str) -> Vec<u64> {
+    release.split(['.', '-', '+']).map_while(|number| number.parse().ok()).collect()
 }
 
 /// The version that two ends speak: the greatest that both know.
-///
-/// `None` when there is none; the stream is then refused with both ranges in the message.
-pub fn agree(peer_min: u32, peer_max: u32) -> Option<u32> {
+fn agree(peer_min: u32, peer_max: u32) -> Option<u32> {
     let (low, high) = (PROTOCOL_MIN.max(peer_min), PROTOCOL_MAX.min(peer_max));
     (low <= high).then_some(high)
 }
@@ -96,5 +126,18 @@ mod tests {
         assert_eq!(agree(0, 7), Some(PROTOCOL_MAX));
         assert_eq!(agree(2, 7), None);
         assert_eq!(agree(0, 0), None);
+    }
+
+    #[test]
+    fn only_releases_before_the_oldest_are_refused() {
+        let greet = |release: &str| greeted(Some(&Hello { version: release.into(), ..hello() }));
+        for release in [OLDEST_RELEASE, MEROS_VERSION, "0.10.0", "1.0.0-rc1", ""] {
+            assert_eq!(greet(release), Ok(()), "{release}");
+        }
+        for release in ["0.1.0", "0.3.0", "0.3.12"] {
+            let refusal = greet(release).unwrap_err();
+            assert!(refusal.contains(release) && refusal.contains("to 0.4.0 first"), "{refusal}");
+        }
+        assert!(greeted(None).is_err());
     }
 }

@@ -139,7 +139,7 @@ impl Admin {
         Ok(found.and_then(|it| it["user"].as_str()).map(str::to_owned))
     }
 
-    /// Those on the server at `address` that the leader misses. Earlier releases name none.
+    /// Those on the server at `address` that the leader misses.
     pub(super) async fn silent_frameworks(&self, address: IpAddr) -> Vec<Role> {
         let Hosts { attention, .. } =
             self.api.get("/hosts?only=attention").await.unwrap_or_default();

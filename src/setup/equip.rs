@@ -150,9 +150,8 @@ pub(super) async fn check(role: Role, admin: Option<&Admin>) -> Result<(), Failu
         Some(admin) => require(admin.has_agent(&id).await?, unregistered),
         None => {
             let health = HttpClient::new().get(&format!("http://{address}/health")).await;
-            // Earlier releases don't say.
             let is_registered =
-                health.map_err(at("/health"))?.header(REGISTERED_HEADER) != Some("false");
+                health.map_err(at("/health"))?.header(REGISTERED_HEADER) == Some("true");
             require(is_registered, unregistered)
         }
     }

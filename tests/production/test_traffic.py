@@ -9,13 +9,11 @@ import json
 import os
 import shutil
 import subprocess
-import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 
-from cluster import MEROS, SETUP, join_tokens, long_test, wait_for, wait_until_ready
+from cluster import MEROS, SETUP, join_tokens, wait_for, wait_until_ready
 from hosts import Host, shell
-from test_setup import OLD, Hosts, eventually, meros, tasks
+from test_setup import Hosts, eventually, meros, tasks
 
 IMAGES = os.environ["MEROS_TEST_IMAGES"]
 OPTIONS = f"--foreground --agent-flag docker-registry={IMAGES}"
@@ -69,19 +67,17 @@ class Traffic(Hosts):
             self.one.run(f"kill -STOP {self.one.children(SETUP)['master']}")
             self.assertNotIn(SECRET, self.capture(self.request))
 
-    def set_up_cluster(self, agents: object = MEROS, init: str = "") -> str:
-        """Returns the token for agents, which run the program `agents`."""
+    def set_up_cluster(self, init: str = "") -> None:
         if shutil.which("dockerd"):
             self.three.start("daemon", "dockerd --data-root /var/lib/meros/.host/docker")
             eventually(self.three, f"docker load --input {IMAGES}/busybox.tar")
         self.one.start(SETUP, f"{MEROS} init {OPTIONS} {init}")
         token, _ = join_tokens(wait_until_ready(self.one))
         for host in (self.two, self.three):
-            host.start(SETUP, f"{agents} join {token} {OPTIONS}")
+            host.start(SETUP, f"{MEROS} join {token} {OPTIONS}")
         for host in (self.two, self.three):
             wait_until_ready(host)
         meros(self.one, "namespace create tenant --allow cached-images --ports 443")
-        return token
 
     def capture(self, act: Callable[[], None]) -> str:
         """The packets between hosts. A last request in clear shows that the capture works and is complete."""
@@ -168,42 +164,3 @@ class Traffic(Hosts):
             eventually(self.one, f"nft list set ip meros_network relayed_ports | grep -F {self.two.address}")
             eventually(self.one, f"{MEROS} status | grep 'nothing needs attention'")
             self.assertNotIn(SECRET, self.capture(request))
-
-    @long_test
-    def test_an_upgrade_turns_the_tunnel_on_without_a_failed_request_or_a_restart(self) -> None:
-        # The agents begin with MEROS_OLD, and the last keeps it until the upgrade is finalized.
-        with self.logs_on_failure():
-            token = self.set_up_cluster(agents=OLD, init="--master-flag registry-version=5")
-            self.deploy_and_request()
-            running = [tasks(self.one, name) for name in ("/two", "/three", "/public")]
-            is_done = threading.Event()
-
-            def visit() -> None:
-                while not is_done.wait(0.1):
-                    self.request(loopback=False)
-
-            def upgrade(host: Host) -> None:
-                host.stop(SETUP)
-                host.start(SETUP, f"{MEROS} join {token} {OPTIONS}")
-                wait_until_ready(host, times=2)
-
-            def relays_to(host: Host) -> None:
-                eventually(self.one, f"nft list set ip meros_network relayed_ports | grep -F {host.address}")
-
-            with ThreadPoolExecutor() as threads:
-                visitor = threads.submit(visit)
-                try:
-                    upgrade(self.two)
-                    self.assertIn(SECRET, self.capture(self.request))
-                    meros(self.one, "init --master-flag registry-version=")
-                    eventually(self.one, f"{MEROS} upgrade --finalize --force")
-                    relays_to(self.two)
-                    self.request()
-                    upgrade(self.three)
-                    relays_to(self.three)
-                    self.assert_private_ports_are_closed()
-                finally:
-                    is_done.set()
-                visitor.result()
-            self.assertNotIn(SECRET, self.capture(self.request))
-            self.assertEqual([tasks(self.one, name) for name in ("/two", "/three", "/public")], running)

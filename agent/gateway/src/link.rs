@@ -26,8 +26,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(12);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// The pause if the masters are too old to serve gateways.
-const RETRY_UNSUPPORTED: Duration = Duration::from_secs(5);
 const WARN_AFTER: Duration = Duration::from_secs(30);
 const WARN_AFTER_REFUSALS: Duration = Duration::from_millis(1_500);
 
@@ -73,9 +71,6 @@ impl MasterStream<Gateway, Failures> for Outage {
             debug!(master, reason, "no routes from this master");
             failures.push((status.code(), format!("{master}: {reason}")));
         }
-        if failures.iter().all(|it| it.0 == Code::Unimplemented) {
-            pauses.postpone(RETRY_UNSUPPORTED);
-        }
         Err(failures)
     }
 
@@ -83,8 +78,7 @@ impl MasterStream<Gateway, Failures> for Outage {
         let (failures, lasted) = (failures.unwrap_or_default(), self.since.elapsed());
         let has = |code| failures.iter().any(|it| it.0 == code);
         let is_refused = has(Code::PermissionDenied) || has(Code::Unauthenticated);
-        let is_lasting = (is_refused && lasted > WARN_AFTER_REFUSALS)
-            || (!has(Code::Unimplemented) && lasted > WARN_AFTER);
+        let is_lasting = (is_refused && lasted > WARN_AFTER_REFUSALS) || lasted > WARN_AFTER;
         if is_lasting && !std::mem::replace(&mut self.has_warned, true) {
             let reasons = Vec::from_iter(failures.iter().map(|it| it.1.as_str())).join("; ");
             warn!(reasons, "no master sends routes; trying until one does");

@@ -14,7 +14,6 @@ use tonic::transport::Channel;
 
 /// Requests are collected for this time.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Masters of 0.3.0 don't have the stream.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// The newest of all routes of an app, in one message.
 const LINES_MAX: usize = 5_000;

@@ -67,13 +67,7 @@ impl MasterStream<Registration> for Joining {
     }
 
     async fn close(&mut self, failure: Option<Status>) {
-        let why = match &failure {
-            None => NO_LEADER,
-            Some(status) if status.code() == Code::Unimplemented => {
-                "the leading master is of a release without them"
-            }
-            Some(status) => status.message(),
-        };
+        let why = failure.as_ref().map_or(NO_LEADER, Status::message);
         // Sending fails only while the agent stops.
         if failure.as_ref().is_some_and(|it| it.code() == Code::FailedPrecondition) {
             let _ = self.events.send(Event::Refused(why.to_owned())).await;

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 use tracing::info;
 
 use crate::directory::Directory;
@@ -143,12 +143,7 @@ impl MasterStream<Masters> for Subscription {
         let (request, mut lost_leader) =
             (start_over(filter, directory, held), to.lost_leader.clone());
         lost_leader.mark_unchanged();
-        let session = to.open(&request, None, master).await.inspect_err(|failure| {
-            // A master of an earlier release.
-            if failure.code() == Code::Unimplemented {
-                pauses.postpone(RETRY_MAX);
-            }
-        })?;
+        let session = to.open(&request, None, master).await?;
         info!("receiving the endpoint table");
         pauses.reset();
         (*master, *is_reported) = (session.master.clone(), false);

@@ -80,14 +80,12 @@ impl From<tonic::Status> for NotOpened {
 #[derive(Debug)]
 pub(super) struct Session {
     number: u64,
-    /// The term in which the master leads. Masters before 0.3.0 name none.
+    /// The term in which the master leads.
     pub(super) term: Option<u64>,
     channel: tonic::transport::Channel,
     to_master: mpsc::Sender<link::FromAgent>,
     from_master: Streaming<link::FromMaster>,
     registered: bool,
-    /// Masters before 0.4.0 don't say which tasks have open requests.
-    sends_routed_tasks: bool,
     pub(super) allows_root: bool,
     /// Goodbye was said: the master ends the stream, which is no loss then.
     leaving: bool,
@@ -146,16 +144,7 @@ impl Session {
         let first = from_master.message().await?;
         match first.and_then(|first| first.message) {
             Some(from_master::Message::Hello(hello)) => {
-                if versions::agree(hello.protocol_min, hello.protocol_max).is_none() {
-                    return Err(format!(
-                        "it speaks versions {} to {} of the protocol, this agent {} to {}",
-                        hello.protocol_min,
-                        hello.protocol_max,
-                        versions::PROTOCOL_MIN,
-                        versions::PROTOCOL_MAX,
-                    )
-                    .into());
-                }
+                versions::greeted(Some(&hello))?;
                 Ok(Self {
                     number,
                     term,
@@ -163,10 +152,6 @@ impl Session {
                     to_master,
                     from_master,
                     registered: false,
-                    sends_routed_tasks: hello
-                        .features
-                        .iter()
-                        .any(|it| it == versions::ROUTED_TASKS),
                     allows_root: hello.features.iter().any(|it| it == versions::ALLOWS_ROOT),
                     leaving: false,
                     refusal: None,
@@ -284,12 +269,6 @@ impl Session {
                 }
                 let (agent, channel) = (agent.clone(), self.channel.clone());
                 masters.set_registration(Some(Registration { master, agent, channel }));
-                if !self.sends_routed_tasks {
-                    // This master would never release the tasks that an earlier one has listed.
-                    let message = FromMaster::RoutedTasks { tasks: Vec::new(), is_complete: true };
-                    let input = Input::FromMaster { session: self.number, message };
-                    inbox.send(input).await.map_err(|_| Ended::Asked)?;
-                }
             }
             // The master ends the stream at once, which says less than this.
             FromMaster::Refused { reason, .. } => self.refusal = Some(reason.clone()),

@@ -15,7 +15,7 @@ use meros_runtime::follow::{MasterStream, follow};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::debug;
 
 use super::{Meter, simulated};
@@ -63,12 +63,8 @@ impl MasterStream<Registration> for Reporting {
     ) -> Result<Infallible, Status> {
         // A new leader is busy with registrations.
         sleep(rand::random_range(PAUSE_MIN / 4..=PAUSE_MIN)).await;
-        match send(to, &self.core, &mut self.source, pauses).await {
-            // The master is of a release without samples.
-            Err(status) if status.code() == Code::Unimplemented => std::future::pending().await,
-            Err(status) => Err(status),
-            Ok(()) => Err(Status::unavailable("the stream ended")),
-        }
+        send(to, &self.core, &mut self.source, pauses).await?;
+        Err(Status::unavailable("the stream ended"))
     }
 
     async fn close(&mut self, failure: Option<Status>) {

@@ -66,6 +66,21 @@ async fn a_final_refusal_ends_the_agent_and_another_is_tried_again() {
 }
 
 #[tokio::test]
+async fn a_task_keeps_running_while_the_releases_of_agent_and_master_do_not_fit() {
+    let (host, mut master, _dir) = Host::registered().await;
+    master.run(shell("t", "exec sleep 1000")).await;
+    master.until(TaskState::TaskRunning).await;
+    let reason = meros_proto::versions::too_old("this release");
+    master.say(from_master::Message::Refused(Refused { reason, r#final: false })).await;
+    assert!(!master.is_accepted_as("0.3.0").await);
+
+    let register = master.admit().await;
+    let states = Vec::from_iter(register.tasks.iter().map(|task| task.state));
+    assert_eq!(states, [i32::from(TaskState::TaskRunning)]);
+    host.leave(&mut master).await;
+}
+
+#[tokio::test]
 async fn a_port_or_a_directory_that_is_taken_is_said_in_one_line() {
     let (host, mut master, dir) = Host::registered().await;
     let error = failing(config(&dir, master.address)).await;

@@ -94,6 +94,21 @@ impl Master {
         }
     }
 
+    /// Greets the agent's next stream as a master of `release`. Returns whether the agent then registers.
+    pub(crate) async fn is_accepted_as(&mut self, release: &str) -> bool {
+        let stream = timeout(PATIENCE, self.streams.recv()).await.expect("an agent comes");
+        let (to_agent, mut said) = stream.expect("the server runs");
+        self.to_agent = Some(to_agent);
+        let hello = link::Hello { version: release.to_owned(), ..meros_proto::versions::hello() };
+        self.say(from_master::Message::Hello(hello)).await;
+        while let Some(message) = timeout(PATIENCE, said.recv()).await.expect("it speaks") {
+            if matches!(message, from_agent::Message::Register(_)) {
+                return true;
+            }
+        }
+        false
+    }
+
     pub(crate) async fn say(&self, message: from_master::Message) {
         assert!(self.try_say(message).await, "the agent reads");
     }

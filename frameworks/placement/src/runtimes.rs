@@ -13,7 +13,7 @@ use meros_proto::root_options::RootOption;
 use meros_proto::v1::container_info::Type;
 use meros_proto::versions::DOCKER_DOWN;
 use meros_proto::{docker_options, labels, v1};
-use meros_secrets::{WITHOUT_SECRETS, places};
+use meros_secrets::places;
 use meros_volumes::{csi, is_reference};
 
 use crate::daemon::{DaemonNeeds, Inventory};
@@ -24,9 +24,6 @@ const ROOT: &str = "root";
 /// What an agent says of its runtimes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Runtimes {
-    /// Otherwise only `lacks_secrets` is known, from the master.
-    is_described: bool,
-    lacks_secrets: bool,
     /// It mounts the cluster's volumes.
     has_volumes: bool,
     csi_nodes: Vec<csi::Node>,
@@ -35,7 +32,6 @@ pub struct Runtimes {
     /// The built-in runtime has images, mounts and networks.
     has_images: bool,
     has_gpus: bool,
-    has_jobs: bool,
     has_daemon: bool,
     is_daemon_down: bool,
     architecture: Option<String>,
@@ -58,7 +54,7 @@ pub struct Runtimes {
     forbidden: Vec<String>,
     /// The options that the built-in runtime keeps from other users than root.
     root_only: Vec<String>,
-    /// The other users that may have `userns=host`. `None`: the built-in runtime lacks that option.
+    /// The other users that may have `userns=host`. `None`: their list is too long to be sent.
     trusted_users: Option<Vec<String>>,
     /// The user of tasks that name none, if it is known.
     default_user: Option<String>,
@@ -68,14 +64,12 @@ pub struct Runtimes {
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuntimeNeeds {
     is_docker: bool,
-    has_secrets: bool,
     /// It names a volume of the cluster.
     has_volumes: bool,
     /// Its namespace confines it, and lets it use these networks of hosts.
     confined_to: Option<BTreeSet<String>>,
     has_namespaces: bool,
     has_gpus: bool,
-    has_jobs: bool,
     architecture: Option<String>,
     /// Why the built-in runtime can't run it.
     built_in_refusal: Option<String>,
@@ -100,15 +94,12 @@ impl Runtimes {
         let value = |it: Ability| it.text_in(entries).map(str::to_owned);
         let list = |it: Ability| it.list_in(entries).map(|all| all.map(str::to_owned).collect());
         (!entries.is_empty()).then(|| Self {
-            is_described: entries.iter().any(|it| it != WITHOUT_SECRETS),
-            lacks_secrets: has(WITHOUT_SECRETS),
             has_volumes: has(meros_volumes::AGENT_RUNTIME),
             csi_nodes: entries.iter().filter_map(|it| csi::Node::parse(it)).collect(),
             for_namespaces: Abilities::of(entries),
             has_built_in: has(Ability::Commands.name()),
             has_images: has(Ability::Images.name()),
             has_gpus: has(Ability::Gpus.name()),
-            has_jobs: has(Ability::Jobs.name()),
             has_daemon: has(Ability::Docker.name()),
             is_daemon_down: has(DOCKER_DOWN),
             architecture: value(Ability::Arch),
@@ -187,12 +178,6 @@ impl RuntimeNeeds {
         Self { has_gpus: true, ..self }
     }
 
-    /// The same with a supervisor, a workspace or an owner.
-    #[must_use]
-    pub fn with_job_support(self) -> Self {
-        Self { has_jobs: true, ..self }
-    }
-
     /// The same for a task that names `user`. A user that was named before stays.
     #[must_use]
     pub fn run_as(mut self, user: Option<&str>) -> Self {
@@ -204,7 +189,7 @@ impl RuntimeNeeds {
     /// The same with a secret that its container doesn't show. A file has to be mounted.
     #[must_use]
     pub fn with_secret(self, is_file: bool) -> Self {
-        Self { has_secrets: true, has_namespaces: self.has_namespaces || is_file, ..self }
+        Self { has_namespaces: self.has_namespaces || is_file, ..self }
     }
 
     /// The same with a volume of the cluster at this path.
@@ -224,11 +209,9 @@ impl RuntimeNeeds {
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
-            has_secrets: self.has_secrets || other.has_secrets,
             has_volumes: self.has_volumes || other.has_volumes,
             has_namespaces: self.has_namespaces || other.has_namespaces,
             has_gpus: self.has_gpus || other.has_gpus,
-            has_jobs: self.has_jobs || other.has_jobs,
             architecture: self.architecture.or(other.architecture),
             built_in_refusal: self.built_in_refusal.or(other.built_in_refusal),
             controllers: &self.controllers | &other.controllers,
@@ -239,26 +222,13 @@ impl RuntimeNeeds {
 
     /// Why an agent with these runtimes can't run the task.
     pub fn refusal(&self, runtimes: &Runtimes) -> Option<String> {
-        if self.has_secrets && runtimes.lacks_secrets {
-            return Some(
-                "it has secrets, which need an agent of release 0.3.0 or later".to_owned(),
-            );
-        }
         if self.has_volumes && !runtimes.has_volumes {
-            return Some(
-                "it has named volumes, which need an agent of release 0.3.0 or later".to_owned(),
-            );
+            return Some("it has named volumes, and the agent has none".to_owned());
         }
         if let Some(why) =
             runtimes.for_namespaces.refusal(self.is_docker).filter(|_| self.confined_to.is_some())
         {
             return Some(why.to_owned());
-        }
-        if !runtimes.is_described {
-            return None;
-        }
-        if self.has_jobs && !runtimes.has_jobs {
-            return Some("the agent is older than 0.4.0".to_owned());
         }
         if self.is_docker && runtimes.has_daemon {
             let forbidden = || privileges::refusal(&self.privileges, &runtimes.forbidden);
@@ -318,11 +288,7 @@ impl RuntimeNeeds {
         self.root_options.iter().find_map(|(option, user)| {
             let trusted = match (option, &runtimes.trusted_users) {
                 (RootOption::Userns, Some(users)) => &users[..],
-                (RootOption::Userns, None) => {
-                    let why =
-                        "the option userns needs Docker, or an agent of release 0.4.0 or later";
-                    return Some(why.to_owned());
-                }
+                (RootOption::Userns, None) => return None,
                 _ => &[],
             };
             let user = user.as_ref().or(runtimes.default_user.as_ref())?;
@@ -391,7 +357,6 @@ impl RuntimeNeeds {
         let invalid_name = name.and_then(|it| ImageName::parse(it).err());
         let mut needs = Self {
             is_docker: docker.is_some(),
-            has_secrets: places::of_container(info).next().is_some(),
             built_in_refusal: invalid_name.clone(),
             daemon_refusal: invalid_name,
             networks: named_networks(info),
@@ -533,15 +498,13 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_agent_is_left_out_only_for_secrets() {
+    fn only_a_secret_in_a_file_needs_namespaces() {
         let source = v1::volume::Source { secret: Some(Default::default()), ..Default::default() };
         let volume = v1::Volume { source: Some(source), ..Default::default() };
         let with_file = v1::ContainerInfo { volumes: vec![volume], ..docker(&[]) };
         let of = |container| RuntimeNeeds::of(Some(&container), &BTreeMap::new());
         let all = [of(docker(&[])), of(with_file), RuntimeNeeds::default().with_secret(false)];
-        for (agent, expected) in
-            [("without=secrets", "y.."), ("commands images", "yyy"), ("commands", "..y")]
-        {
+        for (agent, expected) in [("commands images", "yyy"), ("commands", "..y")] {
             let agent = Runtimes::parse(&Vec::from_iter(agent.split(' ').map(str::to_owned)));
             let agent = agent.expect("it has entries");
             let fits = all.iter().map(|needs| needs.refusal(&agent).map_or('y', |_| '.'));
@@ -714,9 +677,9 @@ mod tests {
             (("device", "/dev/fuse"), Some("nobody"), "root", "..yy"),
             (("oom-score-adj", "-1"), None, "meros", "..yy"),
             (("oom-score-adj", "1"), None, "meros", "yyyy"),
-            (("userns", "host"), None, "root", "yy.y"),
-            (("userns", "host"), None, "meros", ".y.y"),
-            (("userns", "host"), Some("nobody"), "meros", "...y"),
+            (("userns", "host"), None, "root", "yyyy"),
+            (("userns", "host"), None, "meros", ".yyy"),
+            (("userns", "host"), Some("nobody"), "meros", "..yy"),
         ] {
             let needs = RuntimeNeeds::of(Some(&docker(&[option])), &BTreeMap::new()).run_as(user);
             let fits = agents.iter().map(|agent| {

@@ -86,7 +86,7 @@ impl Demand {
     }
 
     /// All tasks are offered at once, each in an offer of its own. Gangs take turns in the order of `since`. With `same`, all
-    /// agents have one value of that attribute. Masters of release 0.3.0 refuse this and [`Demand::duration`].
+    /// agents have one value of that attribute.
     #[must_use]
     pub fn gang(mut self, since: SystemTime, same: Option<&str>) -> Self {
         let ticket = since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();

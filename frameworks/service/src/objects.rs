@@ -64,7 +64,7 @@ impl<E: std::fmt::Display> From<E> for Ended {
 
 impl Objects {
     pub(crate) fn new(master: Arc<OperatorClient>, optional: &[Kind]) -> Self {
-        // Masters of release 0.3.0 don't show the cluster's version.
+        // Gates need the cluster's version, but the other objects are of use without it.
         let optional = optional.iter().copied().chain([VersionOfCluster::KIND]);
         let optional = optional.map(|kind| (kind, AtomicBool::new(false))).collect();
         Self { mirror: Arc::new(watch::Sender::default()), master, optional }

@@ -15,9 +15,7 @@ use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_marathon_core::view::View;
-use meros_objects::kinds::route::Rule;
 use meros_plugin_api::authz::Action;
-use meros_proto::cluster_version::Gate;
 use meros_service::http::{ApiError, Reply, Request};
 use meros_service::json::{At, Faults, Findings, WARNINGS_MAX, list};
 
@@ -327,7 +325,6 @@ pub(super) async fn from_snapshot_with(
         Box::pin(super::images::pin(api, &view, &mut change)).await?;
         grants::check(api, &view, &change).await?;
         Box::pin(gateway_ports::check(api, &view, &change)).await?;
-        check_site_options(api, &change)?;
         drop(view);
         match api.change(&request.caller, force, change).await? {
             Ok(done) => return Ok(done),
@@ -337,15 +334,6 @@ pub(super) async fn from_snapshot_with(
             Err(error) => return Err(refused(error)),
         }
     }
-}
-
-/// Release 0.3.0 couldn't read such rules, and the masters would keep the app's earlier route.
-fn check_site_options(api: &Api, change: &RootChange) -> Result<(), ApiError> {
-    if !change.specs().iter().any(|spec| spec.routes.iter().any(Rule::has_site_options)) {
-        return Ok(());
-    }
-    let version = api.term.objects.read(|it| it.table().cluster_version());
-    version.require(Gate::SiteOptions).map_err(|why| ApiError::invalid("/routes", why.to_string()))
 }
 
 /// Checks what definitions reach beyond their ids. The role decides the namespace of the tasks. A link passes on

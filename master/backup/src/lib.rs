@@ -120,14 +120,11 @@ impl Contents<'_> {
 /// The master's log has stopped, or another master leads the store.
 pub async fn of(
     node: &Node<Registry>,
-    store: Option<&StoreHandle>,
+    store: &StoreHandle,
     work_dir: &Path,
 ) -> io::Result<(Vec<u8>, Option<&'static str>)> {
     // The store first, so that the registry and the keys cover everything that the store mentions.
-    let chunks = match store {
-        Some(store) => store.export().await?,
-        None => Vec::new(),
-    };
+    let chunks = store.export().await?;
     let (state, work_dir) =
         (node.read_state(|registry| registry.state().clone())?, work_dir.to_owned());
     let sealing = spawn_blocking(move || {

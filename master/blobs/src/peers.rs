@@ -40,7 +40,7 @@ impl Blobs {
         self: &Arc<Self>,
         mut request: Request,
     ) -> Result<Response, BlobError> {
-        // A master of release 0.3.0 would pass on a user's request, with that user's assertion.
+        // A user's request that another master has passed on has that user's assertion.
         if request.connection.party != Some(Party::Master)
             || request.headers.contains_key(AUTHORIZATION)
         {

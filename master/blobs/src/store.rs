@@ -16,7 +16,6 @@ use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Key, Object, Spec};
 use meros_plugin_api::authz::{self, Action};
 use meros_proto::caller::Caller;
-use meros_proto::cluster_version::Gate;
 use meros_runtime::client::role::RoleClient;
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
@@ -183,10 +182,8 @@ pub(crate) fn key_of(namespace: &str, digest: &Digest) -> Key {
     Key::of::<Blob>(namespace, digest.digits())
 }
 
-/// Refuses new blobs and tags before an upgrade is finalized, and in a namespace that doesn't exist.
+/// Refuses new blobs and tags in a namespace that doesn't exist.
 pub(crate) fn check_open(table: &meros_objects::Table, namespace: &str) -> Result<(), ObjectError> {
-    let allowed = table.cluster_version().require(Gate::Blobs);
-    allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))?;
     let missing = || ObjectError::Missing(Key::of::<Namespace>("", namespace));
     table.has_namespace(namespace).then_some(()).ok_or_else(missing)
 }

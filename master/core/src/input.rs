@@ -443,7 +443,7 @@ pub struct TaskReport {
     pub state: TaskState,
     /// The status update with that state; `None` while staging.
     pub status: Option<Box<StatusReport>>,
-    /// The time of its first status. Agents before 0.3.0 don't report it.
+    /// The time of its first status. Tasks from before release 0.3.0 have none.
     pub started: Option<Timestamp>,
     /// The encoded TaskInfo.
     pub raw: Bytes,

@@ -286,7 +286,7 @@ impl Core for Master {
             Input::Namespaces(changes) => self.change_namespaces(now, changes, out),
             Input::OrderTrust { reply, order } => self.order_trust(now, reply, order, out),
             Input::FinalizeUpgrade { reply } => self.finalize_upgrade(reply, out),
-            Input::MastersSupport { version } => self.masters_support(now, version, out),
+            Input::MastersSupport { version } => self.config.masters_support = version,
             Input::Watch { watcher } => self.watch(now, watcher, out),
             Input::Unwatch { watcher } => self.unwatch(watcher),
             Input::ViewAgent { reply, agent } => {

@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meros_namespaces::{
-    Abilities, CONFINES_EXECUTORS, Limit, Rules, claimed_owner, custom_executor,
-};
-use meros_proto::abilities::Ability;
+use meros_namespaces::{Abilities, Limit, Rules, claimed_owner, custom_executor};
 use meros_proto::resources::{Name, Resources, Role, Scalar};
 use meros_proto::task_state::holds_resources;
 use meros_proto::v1;
@@ -200,13 +197,8 @@ fn admit_task(
     let mut task: v1::TaskInfo =
         wire::decode(Encoding::Protobuf, &spec.raw).map_err(|error| error.to_string())?;
     rules.judge(&task, framework)?;
-    if claimed_owner(&task).is_some() {
-        if is_members {
-            return Err("a framework of a namespace can't run tasks as Unix users".to_owned());
-        }
-        if !agent.runtimes.iter().any(|it| it == Ability::Jobs.name()) {
-            return Err("a task of a Unix user needs an agent newer than 0.3.0".to_owned());
-        }
+    if is_members && claimed_owner(&task).is_some() {
+        return Err("a framework of a namespace can't run tasks as Unix users".to_owned());
     }
     if rules.bound_limits(&mut task) | rules.mark_namespace(&mut task) | rules.mark_owner(&mut task)
     {
@@ -216,9 +208,6 @@ fn admit_task(
         return Ok(());
     }
     let custom = custom_executor(&task);
-    if custom.is_some() && !agent.runtimes.iter().any(|it| it == CONFINES_EXECUTORS) {
-        return Err("a custom executor of a namespace needs an agent newer than 0.3.0".to_owned());
-    }
     let container = custom.map_or(&task.container, |executor| &executor.container);
     let is_docker = container.as_ref().is_some_and(|it| it.r#type() == Type::Docker);
     if let Some(why) = Abilities::of(&agent.runtimes).refusal(is_docker) {

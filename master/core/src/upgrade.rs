@@ -1,6 +1,4 @@
-//! The cluster's version: what all masters support, and finalizing an upgrade.
-
-use meros_proto::time::Now;
+//! Finalizes an upgrade.
 
 use crate::input::ReplyTo;
 use crate::output::{Answer, Effect, Refusal};
@@ -8,15 +6,6 @@ use crate::registry::VERSION;
 use crate::{Master, Out};
 
 impl Master {
-    /// All masters support the registry's operations up to this version.
-    pub(crate) fn masters_support(&mut self, now: Now, version: u32, out: &mut Out) {
-        let before = std::mem::replace(&mut self.config.masters_support, version);
-        self.ensure_cluster(now, out);
-        if version > before {
-            self.bind_agents(out);
-        }
-    }
-
     /// Raises the cluster's version to this release's, after which earlier masters refuse the registry.
     pub(crate) fn finalize_upgrade(&mut self, reply: ReplyTo, out: &mut Out) {
         let answer = if self.config.masters_support >= VERSION {

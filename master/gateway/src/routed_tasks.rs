@@ -2,8 +2,6 @@
 
 use std::collections::HashMap;
 use std::future::ready;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::{Stream, StreamExt};
@@ -25,14 +23,13 @@ pub(super) type Recipients = HashMap<String, watch::Sender<Option<RoutedTasks>>>
 pub struct RoutedTasksFeed {
     gateways: Arc<Gateways>,
     latest: watch::Sender<Option<RoutedTasks>>,
-    is_enabled: AtomicBool,
     agent: OnceLock<String>,
 }
 
 impl RoutedTasksFeed {
     pub fn new(gateways: Arc<Gateways>) -> Arc<Self> {
-        let (latest, is_enabled, agent) = Default::default();
-        Arc::new(Self { gateways, latest, is_enabled, agent })
+        let (latest, agent) = Default::default();
+        Arc::new(Self { gateways, latest, agent })
     }
 
     pub fn messages(&self) -> impl Stream<Item = FromMaster> + Send + use<> {
@@ -40,18 +37,11 @@ impl RoutedTasksFeed {
         lists.map(|list| FromMaster { message: Some(from_master::Message::RoutedTasks(list)) })
     }
 
-    /// The agent knows the message. One of 0.3.0 would end its stream.
-    pub fn enable(&self) {
-        self.is_enabled.store(true, SeqCst);
-    }
-
     /// The core has registered the agent under this id.
     pub fn register(&self, agent: &AgentId) {
-        if self.is_enabled.load(SeqCst) {
-            let agent = self.agent.get_or_init(|| agent.to_string());
-            lock(&self.gateways.agents).insert(agent.clone(), self.latest.clone());
-            self.gateways.change(|routing| routing.add_agent(agent));
-        }
+        let agent = self.agent.get_or_init(|| agent.to_string());
+        lock(&self.gateways.agents).insert(agent.clone(), self.latest.clone());
+        self.gateways.change(|routing| routing.add_agent(agent));
     }
 }
 

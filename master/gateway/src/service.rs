@@ -75,6 +75,7 @@ impl GatewayLink for GatewayService {
         let hello = first.hello.take().filter(|it| it.encoded_len() <= HELLO_BYTES_MAX);
         let hello = hello
             .ok_or_else(|| Status::invalid_argument("the first report needs a short hello"))?;
+        meros_proto::versions::check_release(&hello.version).map_err(Status::permission_denied)?;
         self.term.confirm_leadership().await?;
         info!(hostname = ?hello.hostname, "a gateway connected");
         let id = self.gateways.routing().add_gateway(hello).map_err(Status::resource_exhausted)?;

@@ -16,7 +16,7 @@ pub fn start(term: &Term, gateways: Arc<Gateways>, hub: Hub) {
     let derived = hub.next_derivation();
     term.spawn(async move {
         let objects = gateways.secrets.objects();
-        objects.until_supported().await;
+        objects.until_founded().await;
         // Otherwise gateways would lose what the last leader has sent them.
         while objects.catch_up().await.is_err() {
             sleep(RETRY_PAUSE).await;

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Nothing is stored. A new leader's lists are incomplete until gateways have had time to connect, and agents keep
-//! what the last leader has sent until then. A gateway of 0.3.0 reports no open requests, and so seems to have none.
+//! what the last leader has sent until then.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

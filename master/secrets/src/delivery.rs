@@ -126,7 +126,7 @@ impl Link {
         let secrets = &self.grants.secrets;
         let agent = self.grants.agent().ok_or("the agent is not registered")?;
         let unavailable = |error| format!("cannot look up secrets: {error}");
-        secrets.objects.check_cluster_version().await.map_err(unavailable)?;
+        secrets.objects.until_founded().await;
         secrets.grants.load(&secrets.rows).await.map_err(unavailable)?;
         let (text, grant) = split_grant(&request.reference);
         let subject = Subject { agent: &agent, reference: text, key: request.key.as_deref() };

@@ -169,7 +169,7 @@ impl Secrets {
         if self.objects.read(|it| it.table.keyring()).map_or(0, |it| it.0) + 1 != generation {
             return Ok(None);
         }
-        self.objects.check_cluster_version().await?;
+        self.objects.until_founded().await;
         let key = Keys::generate(generation);
         self.keys.add(vec![key.clone()]).await.map_err(not_stored)?;
         self.peers.spread(&key).await?;

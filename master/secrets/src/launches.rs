@@ -99,7 +99,7 @@ impl Secrets {
 
     pub(super) async fn load_grants(&self) -> Result<(), ObjectError> {
         if !self.grants.is_loaded() {
-            self.objects.check_cluster_version().await?;
+            self.objects.until_founded().await;
             self.grants.load(&self.rows).await?;
         }
         Ok(())

@@ -19,7 +19,6 @@ use super::heartbeats::HeartbeatOrder;
 use super::hub::Hub;
 use super::hub_state::{Order, SOURCE_TIMEOUT};
 
-/// Also for a leader of an earlier release, which has no such service.
 const RETRY: Duration = Duration::from_millis(500);
 /// A whole table may take this long to be derived and sent.
 const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -29,7 +29,7 @@ use meros_proto::caller::Caller;
 use meros_proto::link::agent_link_server::AgentLink;
 use meros_proto::link::{FromAgent, FromMaster, Hello, from_agent, from_master};
 use meros_proto::phrase::CERTIFICATE_REVOKED;
-use meros_proto::versions::{self, PROTOCOL_MAX, PROTOCOL_MIN};
+use meros_proto::versions;
 use meros_runtime::inbox::{BulkTurn, Refused};
 use meros_runtime::server::Connection;
 use meros_runtime::spawn::spawn;
@@ -89,7 +89,6 @@ impl AgentLink for AgentLinkService {
             connection,
             overflown: outgoing.overflown.clone(),
             ended: CancellationToken::new(),
-            routed_tasks: Arc::clone(&routed_tasks),
         };
         let trust = self.api.masters.read_state(|registry| registry.trust());
         let trust = trust.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -173,7 +172,6 @@ struct Session {
     overflown: CancellationToken,
     /// Cancelled when the stream to the agent has ended.
     ended: CancellationToken,
-    routed_tasks: Arc<RoutedTasksFeed>,
 }
 
 /// Why the master ended a session.
@@ -183,10 +181,8 @@ enum SessionError {
     Silent,
     #[error("its first message was not a hello")]
     NoHello,
-    #[error(
-        "it speaks protocol versions {min} to {max}, this master {PROTOCOL_MIN} to {PROTOCOL_MAX}"
-    )]
-    OtherProtocol { min: u32, max: u32 },
+    #[error("{0}")]
+    Incompatible(String),
     #[error("the master's ACLs refuse agents: `register_agents` must permit the principals ANY")]
     NotAuthorized,
     #[error("{CERTIFICATE_REVOKED}")]
@@ -217,7 +213,11 @@ impl Session {
         match end {
             Ok(()) | Err(SessionError::Stopping) => debug!("link ended"),
             Err(SessionError::Stream(error)) => info!(%error, "lost an agent's link"),
-            Err(error @ (SessionError::NotAuthorized | SessionError::Revoked)) => {
+            Err(
+                error @ (SessionError::Incompatible(_)
+                | SessionError::NotAuthorized
+                | SessionError::Revoked),
+            ) => {
                 self.reject(&error);
                 // The agent is still sending. If that failed now, it would log it instead of the reason.
                 let rest = async { while let Ok(Some(_)) = messages.message().await {} };
@@ -253,17 +253,13 @@ impl Session {
         let Hello { features, version, .. } = match first.map_err(|_| SessionError::Silent)?? {
             None => return Ok(()),
             Some(from_agent::Message::Hello(hello)) => {
-                let (min, max) = (hello.protocol_min, hello.protocol_max);
-                versions::agree(min, max).ok_or(SessionError::OtherProtocol { min, max })?;
+                versions::greeted(Some(&hello)).map_err(SessionError::Incompatible)?;
                 hello
             }
             Some(_) => return Err(SessionError::NoHello),
         };
         if !meros_master_term::callers::admits_agent(&self.api.guard, &self.connection) {
             return Err(SessionError::NotAuthorized);
-        }
-        if features.iter().any(|it| it == versions::ROUTED_TASKS) {
-            self.routed_tasks.enable();
         }
         while let Some(message) = next(messages).await? {
             if let from_agent::Message::SecretRequest(request) = message {
@@ -288,9 +284,6 @@ impl Session {
                     features.iter().filter_map(|it| it.strip_prefix(versions::RUNTIME_PREFIX));
                 let cut = |it: &str| it.chars().take(versions::RUNTIME_FEATURE_CHARS_MAX).collect();
                 registration.spec.runtimes = runtimes.take(RUNTIME_FEATURES_MAX).map(cut).collect();
-                if !features.iter().any(|it| it == meros_secrets::AGENT_FEATURE) {
-                    registration.spec.runtimes.push(meros_secrets::WITHOUT_SECRETS.to_owned());
-                }
             }
             self.forward(input, turn).await.map_err(|_| SessionError::Stopping)?;
         }
@@ -306,22 +299,17 @@ impl Session {
         let Some(holder) = self.connection.certificate.as_ref().map(|it| it.holder()) else {
             return Ok(());
         };
-        let found = self.api.masters.read_state(|registry| {
+        let is_revoked = self.api.masters.read_state(|registry| {
             let state = registry.state();
             // The core tells a gone agent to end its tasks.
             let is_gone = registration.agent_id.as_ref().is_some_and(|id| state.is_gone(id));
-            let version = state.cluster().map_or(0, |cluster| cluster.version);
-            (state.holders().revoked().contains_key(holder) && !is_gone, version)
+            state.holders().revoked().contains_key(holder) && !is_gone
         });
-        let (is_revoked, version) = found.map_err(|_| SessionError::Stopping)?;
-        if is_revoked {
+        if is_revoked.map_err(|_| SessionError::Stopping)? {
             return Err(SessionError::Revoked);
         }
         registration.spec.holder = Some(holder.to_owned());
-        // Before that version its certificate can't get its id, by which clients verify it.
-        let mode = TlsMode::among(features)
-            .filter(|_| version >= meros_master_term::trust::CLUSTER_VERSION);
-        registration.spec.tls = mode.map(TlsMode::as_str);
+        registration.spec.tls = TlsMode::among(features).map(TlsMode::as_str);
         Ok(())
     }
 

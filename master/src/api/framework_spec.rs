@@ -11,6 +11,7 @@ use meros_proto::ids::FrameworkId;
 use meros_proto::v1::FrameworkInfo;
 use meros_proto::v1::framework_info::capability::Type as Capability;
 use meros_proto::v1::scheduler::call;
+use meros_web::front::Announcement;
 
 use crate::api::Api;
 
@@ -26,6 +27,9 @@ pub(crate) fn subscribed(
         Err(error) => return (None, Err(format!("Invalid framework ID: {error}"))),
     };
     let info = call.framework_info.as_ref().expect("a call without it was refused");
+    if let Err(why) = Announcement::check_release(info) {
+        return (id, Err(why));
+    }
     let spec = FrameworkSpec::from_proto(&fitted(api, caller, info), &call.suppressed_roles)
         .map_err(|error| error.to_string())
         .and_then(|spec| permitted(api, caller, spec))

@@ -23,7 +23,6 @@ use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_master_term::trust;
 use meros_plugin_api::authz::{Action, Object};
-use meros_proto::cluster_version::Gate;
 use meros_proto::error_code::ErrorCode;
 use meros_proto::raft::Change;
 use meros_proto::raft::change::Kind;
@@ -69,9 +68,7 @@ pub(crate) async fn answer(api: &Api, route: Route, mut request: Request) -> Res
     }
     // POST and not GET, because a backup contains the authority's private key.
     if route == Route::MastersBackup {
-        // `meros backup` of the first release asks for no format, and refuses all but its own.
-        let store = (request.query.get("format") == Some("2")).then_some(&api.store);
-        return match backup::of(&api.masters, store, &api.identity.work_dir).await {
+        return match backup::of(&api.masters, &api.store, &api.identity.work_dir).await {
             Ok((backup, warning)) => {
                 let mut response = respond::body("application/octet-stream", backup.into());
                 if let Some(warning) = warning {
@@ -142,12 +139,6 @@ async fn tokens(api: &Api, request: &Request, order: TokenOrder) -> Response {
             "A token can last from a second to 365 days",
         );
     }
-    if ttl.is_some() && super::upgrade::version_of_masters(api) < trust::CLUSTER_VERSION {
-        return respond::text(
-            StatusCode::CONFLICT,
-            "This needs release 0.3.0 or later on all masters",
-        );
-    }
     if order.change {
         let order = TrustOrder::ChangeSecrets(trust::new_secrets());
         match api.ask(true, |reply| Input::OrderTrust { reply, order }).await {
@@ -208,8 +199,6 @@ async fn renew_authority(api: &Api, request: &Request) -> Response {
 /// POST replaces the authority as stolen. Both methods answer how far that is.
 async fn shut_out(api: &Api, request: &Request) -> Result<Response, Rejection> {
     let conflict = |why: String| Rejection::new(StatusCode::CONFLICT, why);
-    let version = api.objects.read(|it| it.table.cluster_version());
-    version.require(Gate::StolenAuthority).map_err(|why| conflict(why.to_string()))?;
     let known = current_trust(api).map_err(conflict)?;
     match request.method {
         // A repeated request must not replace the new authority, too.

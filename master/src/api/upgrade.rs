@@ -48,7 +48,7 @@ pub(super) async fn finalize(
 }
 
 /// The cluster version that all masters know. One that is silent since this one's start knows at least the cluster's.
-pub(super) fn version_of_masters(api: &Api) -> u32 {
+fn version_of_masters(api: &Api) -> u32 {
     let heard = api.masters.membership().borrow().registry_version;
     heard.max(version_of_cluster(api).unwrap_or_default())
 }
@@ -77,15 +77,12 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
     }
     pending.extend(pending_agents(&snapshot));
     pending.extend(pending_frameworks(&snapshot));
-    // Masters of the first releases have no objects, and so never read routes.
-    if version >= ClusterVersion::LAST_AUTOMATIC {
-        pending.extend(pending_gateways(api, request).await?);
-    }
+    pending.extend(pending_gateways(api, request).await?);
     Ok(Upgrade {
         release: MEROS_VERSION.to_owned(),
         version: version.0,
         finalized: version >= ClusterVersion::LATEST,
-        waiting: version.closed_gates().map(|gate| gate.description().to_owned()).collect(),
+        waiting: version.waiting().map(str::to_owned).collect(),
         pending,
     })
 }

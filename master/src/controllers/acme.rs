@@ -7,10 +7,9 @@ use meros_master_gateway::acme::{register, remove_value, store_value};
 use meros_master_secrets::{Secrets, remove_credentials};
 use meros_objects::kinds::acme::{AcmeAccount, AcmeCertificate};
 use meros_objects::{Kind, Object, Spec};
-use meros_proto::cluster_version::Gate;
 use serde_json::json;
 
-use super::{Completion, Controller, Later, ObjectError, Transaction, require};
+use super::{Completion, Controller, Later, ObjectError, Transaction};
 
 /// Shorter than clients wait for an answer.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,9 +34,7 @@ impl Controller for Accounts {
                 registered.unwrap_or_else(late).map_err(ObjectError::Invalid)?;
             let complete: Completion<'_> = Box::new(move |transaction, new| {
                 new.status["url"] = url.as_str().into();
-                if spec.dns.is_some() {
-                    require(transaction, Gate::SiteOptions)?;
-                } else {
+                if spec.dns.is_none() {
                     remove_credentials(transaction, new);
                     new.status.as_object_mut().and_then(|it| it.remove(Object::CREDENTIALS_ID));
                 }

@@ -6,10 +6,9 @@ use meros_master_secrets::{Secrets, remove_credentials};
 use meros_notify::{AllowedHost, BadRecipient, Destination, parse_mailbox};
 use meros_objects::kinds::alert_policy::AlertPolicy;
 use meros_objects::{Kind, Object, Spec};
-use meros_proto::cluster_version::Gate;
 use serde_json::{Value, json};
 
-use super::{Completion, Controller, Later, ObjectError, Transaction, require};
+use super::{Completion, Controller, Later, ObjectError, Transaction};
 
 pub(super) struct AlertPolicies(pub(super) Arc<Secrets>);
 
@@ -34,10 +33,6 @@ impl Controller for AlertPolicies {
             });
             Ok(Some(complete))
         })
-    }
-
-    fn put(&self, transaction: &mut Transaction<'_>, _: &mut Object) -> Result<(), ObjectError> {
-        require(transaction, Gate::Alerts)
     }
 
     fn remove(&self, transaction: &mut Transaction<'_>, old: &Object) -> Result<(), ObjectError> {

@@ -6,10 +6,9 @@ use meros_master_secrets::{Secrets, remove_credentials};
 use meros_notify::{BadRecipient, Destination, Webhook, parse_mailbox};
 use meros_objects::kinds::alert_receiver::{Channel, Status};
 use meros_objects::{DEFAULT_NAMESPACE, Key, Kind, Object};
-use meros_proto::cluster_version::Gate;
 use serde_json::json;
 
-use super::{Completion, Controller, Later, ObjectError, Transaction, require};
+use super::{Completion, Controller, Later, ObjectError, Transaction};
 
 /// The most receivers of a namespace: their statuses grow without a check of its space.
 const OF_NAMESPACE_MAX: usize = 5;
@@ -58,7 +57,6 @@ impl Controller for Receivers {
     }
 
     fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
-        require(transaction, Gate::Alerts)?;
         let (table, namespace) = (transaction.table, &*new.key.namespace);
         if namespace == DEFAULT_NAMESPACE {
             let why = "the namespace default has no members: create a receiver of the cluster";

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use meros_master_backup::scheduled::{destination_of, plan_next_run, plan_next_verification};
 use meros_master_secrets::{Secrets, remove_credentials};
-use meros_objects::kinds::backup::{Backup, Verification};
+use meros_objects::kinds::backup::Verification;
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Key, Kind, Object, Spec};
-use meros_proto::cluster_version::{ClusterVersion, Gate};
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
@@ -32,7 +31,6 @@ impl Controller for Backups {
         if old.is_none() && is_full && table.rules(namespace).is_some() {
             return Err(ObjectError::Forbidden(format!("{namespace} has {BACKUPS_MAX} backups")));
         }
-        check_gates(table.cluster_version(), &spec)?;
         let (mut status, now) = (new.backup_status(), transaction.now);
         let mut planned = status.clone();
         plan_next_run(&spec, &mut planned, now)
@@ -54,16 +52,6 @@ impl Controller for Backups {
         new.status = json!(status);
         Ok(())
     }
-}
-
-/// Release 0.3.0 can't read a spec with these fields.
-fn check_gates(version: ClusterVersion, spec: &Backup) -> Result<(), ObjectError> {
-    let why = match version.require(Gate::BackupVerification) {
-        Err(refusal) if !spec.verify_cron.is_empty() => refusal.to_string(),
-        Err(_) if spec.may_shrink => "mayShrink: it needs `meros upgrade --finalize`".to_owned(),
-        _ => return Ok(()),
-    };
-    Err(ObjectError::Conflict(why))
 }
 
 pub(super) struct Destinations(pub(super) Arc<Secrets>);

@@ -8,9 +8,8 @@ use meros_master_secrets::Secrets;
 use meros_objects::kinds::certificate::Certificate;
 use meros_objects::kinds::route::ALL_NAMES;
 use meros_objects::{Kind, Object, Spec};
-use meros_proto::cluster_version::Gate;
 
-use super::{Completion, Controller, Later, ObjectError, require};
+use super::{Completion, Controller, Later, ObjectError};
 
 pub(super) struct Certificates(pub(super) Arc<Secrets>);
 
@@ -38,7 +37,6 @@ impl Controller for Certificates {
                     return Err(ObjectError::Missing(gone));
                 }
                 if spec.default {
-                    require(transaction, Gate::SiteOptions)?;
                     table
                         .check_domain_use(ALL_NAMES, &namespace)
                         .map_err(ObjectError::Forbidden)?;

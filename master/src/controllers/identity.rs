@@ -2,7 +2,6 @@
 
 use meros_objects::kinds::identity::TaskIdentity;
 use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
-use meros_proto::cluster_version::Gate;
 use serde_json::json;
 
 use super::{Controller, ObjectError, Transaction};
@@ -18,8 +17,7 @@ impl Controller for Identities {
         true
     }
 
-    fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
-        super::require(transaction, Gate::Identities)?;
+    fn put(&self, _: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
         if new.key.namespace == DEFAULT_NAMESPACE {
             return Err(ObjectError::Invalid(format!(
                 "the namespace {DEFAULT_NAMESPACE} has no members, so an identity needs another one"

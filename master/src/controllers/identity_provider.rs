@@ -6,7 +6,6 @@ use meros_master_secrets::Secrets;
 use meros_master_term::objects::row_of;
 use meros_objects::kinds::identity_provider::{IdentityProvider, ProviderStatus};
 use meros_objects::{Kind, Object, Spec};
-use meros_proto::cluster_version::Gate;
 use serde::Deserialize as _;
 use serde_json::json;
 
@@ -71,10 +70,6 @@ impl IdentityProviders {
         spec: &IdentityProvider,
         [secret, device_secret]: &[Option<String>; 2],
     ) -> Result<(), ObjectError> {
-        if spec.trust_emails || spec.device_client_id.is_some() {
-            let allowed = transaction.table.cluster_version().require(Gate::ProviderOptions);
-            allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))?;
-        }
         let random = || uuid::Uuid::new_v4().simple().to_string();
         let (old, mut status) = (transaction.table.get(&new.key), status_of(new));
         if old.is_none_or(|old| old.spec != new.spec) {

@@ -6,9 +6,8 @@ use meros_master_gateway::login::renew_key;
 use meros_master_secrets::Secrets;
 use meros_objects::kinds::login_key::LoginKey;
 use meros_objects::{Kind, Object, Spec};
-use meros_proto::cluster_version::Gate;
 
-use super::{Completion, Controller, Later, ObjectError, Transaction, require};
+use super::{Completion, Controller, Later, ObjectError, Transaction};
 
 pub(super) struct LoginKeys(pub(super) Arc<Secrets>);
 
@@ -21,10 +20,8 @@ impl Controller for LoginKeys {
         Box::pin(async move {
             self.0.check_protection().map_err(ObjectError::Conflict)?;
             self.0.prepare_key().await?;
-            let renew: Completion<'_> = Box::new(|transaction, new| {
-                require(transaction, Gate::SiteOptions)?;
-                renew_key(&self.0, transaction, new)
-            });
+            let renew: Completion<'_> =
+                Box::new(|transaction, new| renew_key(&self.0, transaction, new));
             Ok(Some(renew))
         })
     }

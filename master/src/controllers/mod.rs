@@ -37,7 +37,6 @@ use meros_objects::kinds::image::BuildPolicy;
 use meros_objects::kinds::quota_policy::QuotaPolicy;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::{Key, Kind, Object, Spec};
-use meros_proto::cluster_version::Gate;
 
 /// The result of a controller's step that may wait.
 pub(crate) type Later<'a, T> = BoxFuture<'a, Result<T, ObjectError>>;
@@ -96,12 +95,6 @@ pub(crate) trait Controller: Send + Sync {
     }
 }
 
-/// Refuses a change while the upgrade that brings `gate` isn't finalized.
-fn require(transaction: &Transaction<'_>, gate: Gate) -> Result<(), ObjectError> {
-    let allowed = transaction.table.cluster_version().require(gate);
-    allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))
-}
-
 pub(crate) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Controller>> {
     let objects = secrets.objects().clone();
     vec![
@@ -123,9 +116,9 @@ pub(crate) fn all(secrets: &Arc<Secrets>, has_members: bool) -> Vec<Box<dyn Cont
         Box::new(network::Hosts),
         Box::new(cluster_version::ClusterVersions),
         Box::new(domain::Domains),
-        Box::new(policy::Policies(QuotaPolicy::KIND, Gate::QuotaEnforcement)),
-        Box::new(policy::Policies(HostPolicy::KIND, Gate::HostPolicy)),
-        Box::new(policy::Policies(BuildPolicy::KIND, Gate::Blobs)),
+        Box::new(policy::Policies(QuotaPolicy::KIND)),
+        Box::new(policy::Policies(HostPolicy::KIND)),
+        Box::new(policy::Policies(BuildPolicy::KIND)),
         Box::new(image::Images),
         Box::new(image::Blobs),
         Box::new(route::Routes { secrets: Arc::clone(secrets), has_members }),

@@ -8,13 +8,11 @@ use meros_master_secrets::{Secrets, remove_credentials};
 use meros_master_term::objects::Objects;
 use meros_master_volumes::csi;
 use meros_master_volumes::lifecycle::order_deletion;
-use meros_namespaces::{Limit, Privilege};
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::{TRASH_SECONDS, Volume};
 use meros_objects::{Key, Kind, Object, Spec, Table, kinds};
-use meros_proto::cluster_version::Gate;
 use meros_proto::error_code::ErrorCode;
 use meros_proto::phrase::RESERVATION;
 use meros_runtime::clock::Clock;
@@ -71,14 +69,6 @@ impl Controller for Namespaces {
 
     fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
         let spec: Namespace = new.spec().expect("the spec was validated");
-        if spec.privileges.contains(&Privilege::Build)
-            || spec.limits.contains_key(&Limit::ImageBytes)
-        {
-            super::require(transaction, Gate::Blobs)?;
-        }
-        if !spec.users.is_empty() {
-            super::require(transaction, Gate::TrainingJobs)?;
-        }
         let table = transaction.table;
         let old = table.get(&new.key).filter(|it| !it.is_removed());
         if old.is_none() && table.total(Namespace::KIND.name, "").count >= NAMESPACES_MAX {

@@ -1,18 +1,13 @@
-//! The cluster's policies, which release 0.3.0 would ignore.
+//! The cluster's policies, which need no check beyond that of their specs.
 
-use meros_objects::{Kind, Object};
-use meros_proto::cluster_version::Gate;
+use meros_objects::Kind;
 
-use super::{Controller, ObjectError, Transaction, require};
+use super::Controller;
 
-pub(super) struct Policies(pub(super) Kind, pub(super) Gate);
+pub(super) struct Policies(pub(super) Kind);
 
 impl Controller for Policies {
     fn kind(&self) -> Kind {
         self.0
-    }
-
-    fn put(&self, transaction: &mut Transaction<'_>, _: &mut Object) -> Result<(), ObjectError> {
-        require(transaction, self.1)
     }
 }

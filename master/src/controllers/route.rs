@@ -6,12 +6,11 @@ use std::sync::Arc;
 use meros_master_gateway::login::renew_key;
 use meros_master_secrets::Secrets;
 use meros_objects::kinds::login_key::LoginKey;
-use meros_objects::kinds::route::{Route, Rule};
+use meros_objects::kinds::route::Route;
 use meros_objects::{Kind, Object, Spec};
-use meros_proto::cluster_version::Gate;
 use serde_json::json;
 
-use super::{Completion, Controller, Later, ObjectError, Transaction, require};
+use super::{Completion, Controller, Later, ObjectError, Transaction};
 
 pub(super) struct Routes {
     pub(super) secrets: Arc<Secrets>,
@@ -49,9 +48,6 @@ impl Controller for Routes {
     fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
         let (table, spec) =
             (transaction.table, new.spec::<Route>().expect("the spec was validated"));
-        if spec.rules.iter().any(Rule::has_site_options) {
-            require(transaction, Gate::SiteOptions)?;
-        }
         let old: Route = table.get(&new.key).and_then(|it| it.spec()).unwrap_or_default();
         let kept = BTreeSet::from_iter(old.domains());
         let mut added = spec.domains().filter(|it| !kept.contains(it));

@@ -25,7 +25,10 @@ impl Controller for Volumes {
 
     fn prepare_put<'a>(&'a self, new: &mut Object) -> Later<'a, Option<super::Completion<'a>>> {
         let settings = meros_master_volumes::writers::Settings::take_from(new);
-        let apply: super::Completion<'a> = Box::new(move |it, new| settings.apply(it, new));
+        let apply: super::Completion<'a> = Box::new(move |_, new| {
+            settings.apply(new);
+            Ok(())
+        });
         Box::pin(std::future::ready(Ok(Some(apply))))
     }
 

@@ -61,10 +61,9 @@ impl Recorder {
         loop {
             self.added.notified().await;
             sleep(DELAY).await;
-            // Masters before 0.3.0 have no such part of the store.
-            let is_possible = self.objects.check_cluster_version().await.is_ok();
+            self.objects.until_founded().await;
             let batches = std::mem::take(&mut *lock(&self.waiting));
-            for (series, batch) in batches.into_iter().filter(|_| is_possible) {
+            for (series, batch) in batches {
                 let (store, now) = (self.objects.store(), Clock::start().now().wall);
                 let (trimmed, bytes) = since_trim.entry(series).or_default();
                 match series.append(store, now, &batch.finish(now)).await {

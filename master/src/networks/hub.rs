@@ -37,22 +37,19 @@ pub(crate) struct Networks {
 
 impl Networks {
     /// `first_pool` is created if there is none.
-    pub(crate) fn start(term: &Arc<Term>, mut first_pool: Option<NetworkPool>) -> Arc<Self> {
+    pub(crate) fn start(term: &Arc<Term>, first_pool: Option<NetworkPool>) -> Arc<Self> {
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
         let (review, since) = (Notify::new(), Instant::now());
         let networks = Arc::new(Self { orders, term: Arc::clone(term), review, since });
         let own = Arc::clone(&networks);
         term.spawn(async move {
-            // While masters of earlier releases are members there are no objects, and nothing to wait for.
-            if own.term.objects.check_cluster_version().await.is_ok() {
-                // Without the subnets of the last leader, running members would be refused.
-                while own.term.objects.catch_up().await.is_err() {
-                    sleep(RETRY_PAUSE).await;
-                }
-                subnets::create_first_pool(&own.term.objects, first_pool.take()).await;
+            own.term.objects.until_founded().await;
+            // Without the subnets of the last leader, running members would be refused.
+            while own.term.objects.catch_up().await.is_err() {
+                sleep(RETRY_PAUSE).await;
             }
-            let after_upgrade = subnets::create_first_pool(&own.term.objects, first_pool);
-            tokio::join!(own.run(inbox), subnets::run(&own), after_upgrade);
+            subnets::create_first_pool(&own.term.objects, first_pool).await;
+            tokio::join!(own.run(inbox), subnets::run(&own));
         });
         networks
     }

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 
 use meros_networks::leader::Leader;
-use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
 use meros_objects::kinds::network_host::NetworkHost;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_objects::kinds::network_rule::NetworkRule;
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Spec, Table};
-use meros_proto::cluster_version::Gate;
 use meros_proto::networks as wire;
 
 /// `table` includes the event. `None`: events were missed. Returns whether subnets may have become free.
@@ -25,7 +23,6 @@ pub(super) fn apply(leader: &mut Leader, table: &Table, event: Option<&Event>) -
     };
     match key.kind.as_str() {
         kind if kind == NetworkPool::KIND.name => set_pools(leader, table),
-        kind if kind == VersionOfCluster::KIND.name => allow_relays(leader, table),
         kind if kind == NetworkHost::KIND.name => set_host(leader, table, &key.name),
         kind if kind == Network::KIND.name => set_network(leader, table, &key.namespace, &key.name),
         kind if kind == NetworkRule::KIND.name => {
@@ -48,7 +45,6 @@ pub(super) fn load(leader: &mut Leader, table: &Table) {
     let keys =
         |kind| table.list(kind, None).map(|it| (it.key.namespace.clone(), it.key.name.clone()));
     set_pools(leader, table);
-    allow_relays(leader, table);
     let hosts = leader.hosts().iter().filter(|it| !it.1.subnets().is_empty());
     let hosts = hosts.map(|it| it.0.to_string()).chain(keys(NetworkHost::KIND.name).map(|it| it.1));
     for host in BTreeSet::from_iter(hosts) {
@@ -69,10 +65,6 @@ pub(super) fn load(leader: &mut Leader, table: &Table) {
 
 fn set_pools(leader: &mut Leader, table: &Table) {
     leader.set_pools(table.pools().collect(), !table.encrypts_networks());
-}
-
-fn allow_relays(leader: &mut Leader, table: &Table) {
-    leader.allow_relays(table.cluster_version().allows(Gate::RelayedHostPorts));
 }
 
 fn set_host(leader: &mut Leader, table: &Table, id: &str) {

@@ -36,7 +36,6 @@ struct Wish {
 
 pub(super) async fn create_first_pool(objects: &Objects, pool: Option<NetworkPool>) {
     let Some(pool) = pool else { return };
-    objects.until_supported().await;
     let key = Key::of::<NetworkPool>("", FIRST_POOL);
     loop {
         let created = objects.change(|transaction| {

@@ -11,7 +11,6 @@ use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Spec};
 use meros_plugin_api::authz::Action;
 use meros_proto::caller::Caller;
-use meros_proto::cluster_version::Gate;
 use warp::reply::Response;
 
 use super::{ObjectRoutes, check_version};
@@ -101,10 +100,6 @@ fn carry_out(
     order: &CopyOrder,
 ) -> Result<(), ObjectError> {
     let (table, reinstates) = (transaction.table, matches!(order, CopyOrder::Reinstate { .. }));
-    if reinstates {
-        let allowed = table.cluster_version().require(Gate::VolumeTrash);
-        allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))?;
-    }
     let spec = ledger::change(transaction, key, ids, |ledger| {
         ledger.carry_out(order).map(|()| ledger.volume.as_ref().map(|volume| volume.spec.clone()))
     })?;

@@ -73,11 +73,15 @@ impl FakeAgent {
         self.next().await.expect("the link is open")
     }
 
-    /// The next message, or `None` if the link has ended.
+    /// The next message that isn't a list of routed tasks, or `None` if the link has ended.
     pub(crate) async fn next(&mut self) -> Option<from_master::Message> {
-        let message =
-            tokio::time::timeout(PATIENCE, self.receive.message()).await.expect("in time");
-        message.ok().flatten().and_then(|message| message.message)
+        loop {
+            let message = tokio::time::timeout(PATIENCE, self.receive.message()).await;
+            match message.expect("in time").ok()??.message? {
+                from_master::Message::RoutedTasks(_) => {}
+                other => return Some(other),
+            }
+        }
     }
 
     /// The next task to run, with its framework's ID.

@@ -1,7 +1,8 @@
-//! Agent links: Hello and invalid messages.
+//! Agent links: Hello and invalid messages. Also the refusal of old releases.
 
 use bytes::Bytes;
 use meros_proto::link::{self, from_agent, from_master};
+use serde_json::json;
 
 use crate::agent::{FakeAgent, registration};
 use crate::http;
@@ -15,6 +16,28 @@ async fn both_sides_say_hello_first() {
         panic!("the master says hello first");
     };
     assert_eq!((hello.protocol_min, hello.protocol_max), (1, 1));
+    master.stop().await;
+}
+
+#[tokio::test]
+async fn a_marathon_of_an_old_release_is_refused_and_stays_known() {
+    let master = TestMaster::start().await;
+    let info = |announcement: &str| {
+        let labels = json!({"labels": [{"key": "meros.api", "value": announcement}]});
+        json!({"user": "u", "name": "marathon", "failover_timeout": 3600, "labels": labels})
+    };
+    let mut current =
+        http::subscribe(master.address, info("marathon 127.0.0.1:1 plain 0.4.0")).await;
+    let subscribed = current.wait_for("SUBSCRIBED").await.subscribed.expect("it has a body");
+    let id = subscribed.framework_id.expect("it has an id").value().to_owned();
+
+    let mut old = info("marathon 127.0.0.1:1 plain");
+    old["id"] = json!({"value": id});
+    let mut stream = http::subscribe(master.address, old).await;
+    let error = stream.wait_for("ERROR").await.error.expect("it has a body");
+    assert!(error.message().contains("upgrade all hosts to 0.4.0 first"), "{error:?}");
+    let known = http::get(master.address, "/frameworks").await.json();
+    assert_eq!(known["frameworks"][0]["id"], id);
     master.stop().await;
 }
 
@@ -40,6 +63,16 @@ async fn an_agent_with_invalid_messages_is_disconnected() {
                 ..Default::default()
             })],
             "protocol versions 9 to 12",
+        ),
+        (
+            vec![
+                from_agent::Message::Hello(link::Hello {
+                    version: "0.3.0".to_owned(),
+                    ..meros_proto::versions::hello()
+                }),
+                from_agent::Message::Register(registration("cpus:1")),
+            ],
+            "upgrade all hosts to 0.4.0 first",
         ),
         (vec![hello(), hello()], "hello twice"),
         (vec![hello(), from_agent::Message::Register(register(garbage.clone()))], "agent_info"),
@@ -74,7 +107,7 @@ async fn an_agent_with_invalid_messages_is_disconnected() {
     assert_eq!(slaves["slaves"].as_array().map(Vec::len), Some(1));
     good.send(from_agent::Message::Pong(link::Pong { sequence: 1 })).await;
     let metrics = http::get(master.address, "/metrics/snapshot").await.json();
-    assert_eq!(metrics["master/invalid_agent_links"], 6.0);
+    assert_eq!(metrics["master/invalid_agent_links"], 7.0);
     drop(good);
     master.stop().await;
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::state::ListRequest;
 use meros_proto::state::state_store_client::StateStoreClient;
 use serde_json::{Value, json};
@@ -26,6 +27,8 @@ async fn check_registry(work_dir: &Path, expected: &Value) -> TestMaster {
     for (path, answer) in expected["answers"].as_object().expect("answers by path") {
         assert_eq!(http::get(master.address, path).await.json(), *answer, "{path}");
     }
+    let upgrade = http::get(master.address, "/masters/upgrade").await.json();
+    assert_eq!(upgrade["version"], ClusterVersion::OLDEST.0, "{upgrade}");
     let tokens = post("/masters/tokens", json!({})).await.json();
     for (role, token) in ["master", "agent"].iter().zip(0..) {
         let shown = tokens[role].as_str().and_then(|token| token.split('@').next());

@@ -23,7 +23,6 @@ use meros_objects::kinds::quota_policy::QuotaPolicy;
 use meros_objects::kinds::volume::{Cause, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, Spec, Table};
-use meros_proto::cluster_version::Gate;
 use meros_proto::task_state::holds_resources;
 
 use super::rights::Rights;
@@ -339,10 +338,10 @@ fn of_filling_disk(hostname: &str, disk: &link::FillingDisk) -> Problem {
     }
 }
 
-/// Turns enforcement on, unless the cluster has a policy or can't store one.
+/// Turns enforcement on, unless the cluster has a policy.
 pub(super) async fn create_first_policy(objects: &Objects) {
     let policy = QuotaPolicy { enforce: true };
-    objects.create_policy(QuotaPolicy::NAME, policy, Gate::QuotaEnforcement).await;
+    objects.create_policy(QuotaPolicy::NAME, policy).await;
 }
 
 /// 0 for a number that can't be a measurement.

@@ -23,7 +23,7 @@ use meros_runtime::tls::identity::Identities;
 use meros_runtime::whole_file;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::WatchStream;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 use tracing::{debug, warn};
 
 use super::handle::{Service, Usage};
@@ -136,12 +136,8 @@ impl MasterStream<String> for Copying {
         // Also before the first attempt: a new leader is busy with its agents.
         sleep(RETRY).await;
         let connector = MasterConnector::new(self.identities.borrow().clone());
-        match copy(self.file.clone(), leader, connector).await {
-            // It is of an earlier release.
-            Err(error) if error.code() == Code::Unimplemented => std::future::pending().await,
-            Err(error) => Err(error),
-            Ok(()) => Err(Status::unavailable("the stream ended")),
-        }
+        copy(self.file.clone(), leader, connector).await?;
+        Err(Status::unavailable("the stream ended"))
     }
 
     async fn close(&mut self, failure: Option<Status>) {

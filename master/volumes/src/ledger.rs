@@ -4,7 +4,6 @@ use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::{Discarded, Ledger};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{Key, Object, Table};
-use meros_proto::cluster_version::Gate;
 use meros_proto::time::Timestamp;
 use serde_json::json;
 
@@ -52,11 +51,7 @@ pub fn change<T>(
 }
 
 /// Stores an entry of the trash of the volume `key`.
-pub fn put_entry(transaction: &mut Transaction<'_>, key: &Key, mut entry: Discarded) {
-    // Release 0.3.0 would take an entry without a time for an order to delete at once.
-    if !transaction.table.cluster_version().allows(Gate::VolumeTrash) {
-        entry.start_clock(transaction.now);
-    }
+pub fn put_entry(transaction: &mut Transaction<'_>, key: &Key, entry: Discarded) {
     transaction.put(Object::of_discarded(key, entry));
 }
 

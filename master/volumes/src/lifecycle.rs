@@ -4,7 +4,6 @@ use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::{Cause, Discarded, Home, Move, Status, Volume};
 use meros_objects::{Key, Object};
-use meros_proto::cluster_version::Gate;
 use meros_proto::time::Timestamp;
 use serde_json::json;
 
@@ -51,8 +50,6 @@ pub fn order_deletion(
             claim.hostname, claim.agent, old.key
         )));
     }
-    let has_trash = transaction.table.cluster_version().allows(Gate::VolumeTrash);
-    let keep_seconds = if has_trash { keep_seconds } else { 0 };
     ledger::change(transaction, &old.key, &[], |ledger| ledger.remove(keep_seconds))
 }
 

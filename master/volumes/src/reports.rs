@@ -4,7 +4,6 @@ use meros_link::volumes::{Copies, CopiesCompared};
 use meros_master_term::objects::{ObjectError, Objects};
 use meros_objects::kinds::volume::{DiskCopy, Home, Ledger, Report, Volume};
 use meros_objects::{Key, check_label_name};
-use meros_proto::cluster_version::Gate;
 use meros_runtime::clock::Clock;
 use meros_volumes::check_name;
 use tracing::info;
@@ -19,9 +18,6 @@ pub(super) async fn compare(
     is_after_loss: bool,
 ) -> Result<CopiesCompared, ObjectError> {
     objects.catch_up().await?;
-    if !objects.read(|it| it.table.cluster_version().allows(Gate::VolumeReports)) {
-        return Ok(CopiesCompared::default());
-    }
     let mut outdated = Vec::new();
     // One name that can't be read must not keep the agent from all its volumes.
     for (key, mut copies) in names.iter().filter_map(parse) {

@@ -292,7 +292,7 @@ impl VolumeService {
     /// Returns only if the registry has failed.
     async fn follow_departures(&self) {
         let Ok(mut departures) = self.term.masters.read_state(Registry::departures) else { return };
-        self.objects().until_supported().await;
+        self.objects().until_founded().await;
         loop {
             if self.review_claims().await.is_err() {
                 sleep(RETRY_PAUSE).await;

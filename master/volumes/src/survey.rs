@@ -1,7 +1,7 @@
 //! Holds claims back after a restore or recovery of the masters, until the agents have reported their disks.
 //!
 //! A row of the store has the registry's mark of the last loss that was surveyed, so a new leader goes on with an
-//! unfinished survey. Agents without volumes and those of release 0.3.0 report nothing: for them it suffices that
+//! unfinished survey. Agents without volumes report nothing: for them it suffices that
 //! they have been connected.
 
 use std::collections::BTreeSet;
@@ -15,7 +15,6 @@ use meros_master_term::known_agents::is_known;
 use meros_master_term::log::raft::Registry;
 use meros_master_term::objects::ObjectError;
 use meros_objects::{Key, Object};
-use meros_proto::cluster_version::Gate;
 use meros_proto::ids::AgentId;
 use meros_runtime::clock::Clock;
 use tokio::sync::watch;
@@ -103,7 +102,7 @@ impl Survey {
         let (objects, mark) = (&term.objects, mark.to_string().into_bytes());
         objects.catch_up().await?;
         let surveyed = objects.store().latest(ROW).await?.is_some_and(|row| row.value == mark);
-        if surveyed || !objects.read(|it| it.table.cluster_version().allows(Gate::VolumeReports)) {
+        if surveyed {
             return Ok(());
         }
         info!("the masters were restored or recovered: new volumes wait for the agents' reports");

@@ -4,7 +4,6 @@ use meros_link::volumes::{WriterNews, WriterVerdict};
 use meros_master_term::objects::{ObjectError, Transaction};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Object};
-use meros_proto::cluster_version::Gate;
 use meros_volumes::{Mode, Status, WriterReport};
 use serde_json::json;
 
@@ -18,12 +17,10 @@ pub(super) fn report(
 ) -> Result<WriterVerdict, ObjectError> {
     let report: WriterReport = serde_json::from_str(&news.report)
         .map_err(|error| ObjectError::Invalid(format!("the report is invalid: {error}")))?;
-    // Until the upgrade is finalized nobody can set the mode shared, so writers are only warned of.
-    let enforced = transaction.table.cluster_version().allows(Gate::VolumeModes);
     let key = Key::of::<Volume>(&news.namespace, &news.name);
     let judge = |status: &mut Status| {
         status.claim_of(disk)?;
-        let conflict = status.note_writers(disk, &report, enforced).err();
+        let conflict = status.note_writers(disk, &report).err();
         let refusal = conflict.map(|conflict| conflict.explain(&key.namespace, &key.name));
         Some(WriterVerdict { refusal, is_recorded: status.writing.is_limited() })
     };
@@ -33,7 +30,7 @@ pub(super) fn report(
     }))
 }
 
-/// The fields of a spec that are stored in the status. Agents and frameworks of release 0.3.0 refuse a spec with them.
+/// The fields of a spec that are stored in the status.
 pub struct Settings {
     mode: Option<Mode>,
     replaces: Option<String>,
@@ -48,28 +45,17 @@ impl Settings {
         settings
     }
 
-    pub fn apply(
-        &self,
-        transaction: &Transaction<'_>,
-        new: &mut Object,
-    ) -> Result<(), ObjectError> {
-        let require = |gate| {
-            let allowed = transaction.table.cluster_version().require(gate);
-            allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))
-        };
+    pub fn apply(&self, new: &mut Object) {
         let mut status = new.volume_status();
         if let Some(mode) = self.mode {
-            require(Gate::VolumeModes)?;
             status.writing.mode = mode;
             if !status.writing.is_limited() {
                 status.writing.writers.clear();
             }
         }
         if let Some(identity) = &self.replaces {
-            require(Gate::RememberedVolumes)?;
             status.accept_in_place_of(identity);
         }
         new.status = json!(status);
-        Ok(())
     }
 }

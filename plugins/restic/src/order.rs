@@ -40,10 +40,10 @@ pub enum Work {
         grant: String,
         /// Its tasks must not get files of the host.
         is_confined: bool,
-        /// For its commands. It has only the fields of release 0.3.0, and no rules, which that would apply itself.
+        /// For its commands.
         backup: Box<Backup>,
-        /// Masters of release 0.3.0 send none, and have the rules in `backup`.
-        policy: Option<Policy>,
+        /// Which snapshots are kept.
+        policy: Policy,
     },
     /// Reads and checks all data of the repository. The answer is null.
     Check,

@@ -42,9 +42,19 @@ impl Announcement {
         matches!(party, Party::Marathon | Party::Batch).then_some(Self { party, address, has_tls })
     }
 
-    /// The release that a framework has announced. Releases before 0.4.0 name none.
+    /// The release that a framework has announced.
     pub fn release_of(framework: &v1::FrameworkInfo) -> Option<&str> {
         words(framework)?.nth(3)
+    }
+
+    /// Checks that Marathon or the batch framework works beside this release. Other frameworks pass.
+    ///
+    /// # Errors
+    /// It is too old: the reason names the upgrade step.
+    pub fn check_release(framework: &v1::FrameworkInfo) -> Result<(), String> {
+        // Only release 0.3.0 announces itself without its release.
+        let release = Self::release_of(framework).unwrap_or("0.3.0");
+        Self::of(framework).map_or(Ok(()), |_| meros_proto::versions::check_release(release))
     }
 }
 

@@ -42,7 +42,7 @@ pub fn assign_ports(draft: &mut Draft, option: &str) {
     }
 }
 
-/// Names the networks in a job's `task.docker`. One stands in the field that earlier releases know.
+/// Names the networks in a job's `task.docker`. A single one has a field of its own.
 pub fn set_of_job(docker: &mut Value, names: &[String]) {
     match names {
         [] => {}

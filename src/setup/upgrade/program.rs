@@ -8,7 +8,7 @@ use meros_agent::upgrade_step::VERB;
 use meros_api::upgrades::Program;
 use meros_cli::Failure;
 use meros_proto::cluster_version::ClusterVersion;
-use meros_proto::versions::MEROS_VERSION;
+use meros_proto::versions::{MEROS_VERSION, OLDEST_RELEASE};
 use tokio::process::Command;
 
 use crate::setup::host::at;
@@ -25,23 +25,14 @@ pub(super) async fn identify(file: &Path) -> Result<Program, Failure> {
         return Ok(program);
     }
     let (errors, version) = output(file, &["--version"]).await?;
-    match version.trim().strip_prefix("meros ").filter(|it| it.starts_with("0.3.")) {
-        Some(release) => Ok(Program {
-            release: release.to_owned(),
-            cluster_version: ClusterVersion::LAST_AUTOMATIC.0,
-        }),
-        None => Err(Failure::new(format!(
-            "it isn't a Meros from 0.3.0 on that runs here: --version prints {:?}",
-            format!("{:.200}", (version + &errors).trim())
-        ))),
-    }
+    Err(Failure::new(format!(
+        "it isn't a Meros from {OLDEST_RELEASE} on that runs here: --version prints {:?}",
+        format!("{:.200}", (version + &errors).trim())
+    )))
 }
 
-/// Has an installed binary write its release's units. Release 0.3.0 can't, and runs with the present ones.
+/// Has an installed binary write its release's units.
 pub(super) async fn write_units(file: &Path) -> Result<(), Failure> {
-    if identify(file).await?.cluster_version <= ClusterVersion::LAST_AUTOMATIC.0 {
-        return Ok(());
-    }
     run(Command::new(file).args([VERB, "write-units"])).await.map(drop)
 }
 

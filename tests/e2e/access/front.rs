@@ -144,7 +144,7 @@ async fn a_standby_and_a_token_are_enough_for_all_roles() {
     // A member's framework can't take Marathon's place.
     admin(&home, &leader, "namespace create shop").await;
     let member = admin(&home, &leader, "token create spark -n shop --policy framework").await;
-    let labels = json!({"labels": [{"key": "meros.api", "value": format!("marathon {} tls", agent.address())}]});
+    let labels = json!({"labels": [{"key": "meros.api", "value": format!("marathon {} tls 0.4.0", agent.address())}]});
     let info = json!({"user": "", "name": "marathon", "role": "shop", "labels": labels});
     let call = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}).to_string();
     let mut events =

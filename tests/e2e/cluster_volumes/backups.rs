@@ -407,29 +407,6 @@ async fn schedule_backup_with_old_snapshots(cluster: &Cluster) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_cluster_that_is_not_finalized_stores_no_new_setting() {
-    let home = Home::new();
-    let line = ["--work-dir", &home.join("master"), "--registry-version", "5"];
-    let master = Role::start(&home, "master", &line).await;
-    let destination =
-        json!({"spec": {"url": home.join("vault"), "credentials": {"password": "a"}}});
-    let stored = master.api.put("/objects/backup-destinations/vault", &destination).await;
-    assert_eq!(stored.status, 201, "{}", stored.text);
-    for (field, value, status) in [
-        ("verifyCron", json!("@weekly"), 409),
-        ("mayShrink", json!(true), 409),
-        ("mayShrink", json!(false), 201),
-    ] {
-        let backup = json!({"spec": {"destination": "vault", "cron": "@yearly", field: value}});
-        let answer = master.api.put("/objects/cluster-backups/all", &backup).await;
-        assert_eq!(answer.status, status, "{}", answer.text);
-        assert_eq!(answer.text.contains("--finalize"), status == 409, "{}", answer.text);
-        assert!(!answer.text.contains(&format!("\"{field}\"")), "{}", answer.text);
-    }
-    master.stop().await;
-}
-
-#[tokio::test]
 async fn all_numbers_go_to_a_bucket_and_an_earlier_snapshot_comes_back() {
     let Ok(weed) = std::env::var("MEROS_TEST_SEAWEEDFS") else {
         return eprintln!("skipped: needs MEROS_TEST_SEAWEEDFS");

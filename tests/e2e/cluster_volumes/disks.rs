@@ -91,20 +91,6 @@ async fn restored_masters_find_moved_and_later_volumes_and_leave_a_conflict_to_t
 }
 
 #[tokio::test]
-async fn a_move_that_restored_masters_cancel_deletes_no_used_copy_even_before_finalizing() {
-    let mut cluster = Cluster::start_with(&["--registry-version", "5"]).await;
-    cluster.back_up_during_move().await;
-    cluster.writes_on(2).await;
-    let log = cluster.data(2).await.join("log");
-    cluster.restore_masters().await;
-    // The source or the target cancels the move by itself.
-    cluster.roles.agents[1].process.logs("tasks have used this copy").await;
-    assert!(log.exists());
-    check(&cluster.run("volume reinstate db").await, 1, &["--finalize"]);
-    cluster.stop_after_crashes().await;
-}
-
-#[tokio::test]
 async fn a_removed_volume_stays_in_the_trash_apart_from_the_next_of_its_name() {
     let cluster = Cluster::start().await;
     let master = &cluster.roles.master.api;

@@ -33,15 +33,9 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn start() -> Self {
-        Self::start_with(&[]).await
-    }
-
-    pub(super) async fn start_with(master_flags: &[&str]) -> Self {
         let home = Home::new();
         let work_dir = home.join("master");
-        let master =
-            Role::start(&home, "master", &[&["--work-dir", &work_dir], master_flags].concat())
-                .await;
+        let master = Role::start(&home, "master", &["--work-dir", &work_dir]).await;
         let mut roles = Roles { agents: Vec::new(), master, home };
         roles.agents.push(roles.agent(1, FLAGS).await);
         let marathon = roles.marathon().await;

@@ -121,14 +121,20 @@ async fn only_a_gateways_certificate_gets_the_routes_and_it_names_no_host() {
 
     let plain = Role::start(&home, "master", &["--work-dir", "plain"]).await;
     assert_eq!(follow(&plain, None).await, Ok(()));
+    assert_eq!(follow_as("0.3.0", &plain, None).await, Err(Code::PermissionDenied));
     plain.stop().await;
 }
 
 /// Waits for the first whole update.
 async fn follow(master: &Role, identity: Option<Identity>) -> Result<(), Code> {
+    follow_as(meros_proto::versions::MEROS_VERSION, master, identity).await
+}
+
+async fn follow_as(release: &str, master: &Role, identity: Option<Identity>) -> Result<(), Code> {
     let channel =
         MasterConnector::new(identity.map(Arc::new)).connect(&master.address(), PATIENCE).await;
-    let hello = Report { hello: Some(Hello::default()), ..Report::default() };
+    let hello = Hello { version: release.to_owned(), ..Hello::default() };
+    let hello = Report { hello: Some(hello), ..Report::default() };
     let reports = stream::iter([hello]).chain(stream::pending());
     let answer = GatewayLinkClient::new(channel.expect("it listens")).follow(reports).await;
     let mut updates = answer.map_err(|it| it.code())?.into_inner();

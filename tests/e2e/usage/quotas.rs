@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::start;
 use crate::app_waiting::check;
-use crate::cluster::{AWAY, Roles};
+use crate::cluster::AWAY;
 use crate::http::{list, text};
 use crate::marathon::{deploy, ids, sleeper, tasks};
 use crate::wait::until;
@@ -94,16 +94,4 @@ async fn a_cluster_warns_until_enforcement_is_turned_on_and_then_evicts() {
     assert_eq!(ids(&tasks(&marathon.api, "free").await), without_disk);
     marathon.stop().await;
     roles.stop_allowing(AWAY).await;
-}
-
-#[tokio::test]
-async fn enforcement_waits_for_a_finalized_upgrade() {
-    let home = crate::home::Home::new();
-    let line = ["--work-dir", &home.join("master"), "--registry-version", "5", "--enforce-quotas"];
-    let master = crate::cluster::Role::start(&home, "master", &line).await;
-    let roles = Roles { agents: Vec::new(), master, home };
-    let run = async |line: &str| roles.run("127.0.0.1:0", line).ended().await;
-    check(&run("quota enforce on").await, 1, &["meros upgrade --finalize"]);
-    check(&run("quota enforce").await, 0, &["only warns"]);
-    roles.stop().await;
 }

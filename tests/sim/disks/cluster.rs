@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meros_objects::kinds::volume::{
-    Cause, Discarded, DiskCopy, Home, Ledger, Named, Report, Status, TRASH_SECONDS, Writer,
+    Cause, Discarded, DiskCopy, Home, Ledger, Mode, Named, Report, Status, TRASH_SECONDS, Writer,
     WriterReport,
 };
 use meros_proto::time::Timestamp;
@@ -250,13 +250,16 @@ impl Cluster {
         };
         let running = writer("first", "/db", "postgres:17");
         let report = WriterReport::new(Some("PostgreSQL"), &[&running], Some(&twin));
-        let (is_enforced, is_joined) =
-            (self.fault != Some(Fault::NoRuleForWriters), self.hosts[host].is_joined);
+        let (has_no_rule, is_joined) =
+            (self.fault == Some(Fault::NoRuleForWriters), self.hosts[host].is_joined);
         let Some(status) = self.status().filter(|_| is_joined) else { return Ok(()) };
         if status.claim(&home(host)).is_err() {
             return Ok(());
         }
-        match status.note_writers(&home(host).disk, &report, is_enforced) {
+        if has_no_rule {
+            status.writing.mode = Mode::Shared;
+        }
+        match status.note_writers(&home(host).disk, &report) {
             Ok(()) => return Err(Breach::SecondWriter(vec![host, host])),
             Err(conflict) => self.events.push(format!("refused: {conflict}")),
         }

@@ -95,7 +95,7 @@ impl Secrets {
             return Ok(Value { bytes, id: None, file: FileOptions::default(), version: None });
         };
         let (text, grant) = split_grant(written.name());
-        grant.ok_or("references to secrets need masters of release 0.3.0 or later")?;
+        grant.ok_or("the master has not granted the secret")?;
         let (reference, client): (Reference, _) = (text.parse()?, &self.follower.client);
         let id = (written.name().to_owned(), written.key.clone());
         let (bytes, version) = match reference.store.kind().is_some()

@@ -204,8 +204,8 @@ impl Wish {
         reference: Reference,
         flags: &Flags,
     ) -> Result<Self, String> {
-        let namespace = granted_namespace(&reference)
-            .ok_or("volumes need masters of release 0.3.0 or later")?;
+        let namespace =
+            granted_namespace(&reference).ok_or("the master has not granted the volume")?;
         Ok(Self {
             container: spec.container.clone(),
             name: (namespace.to_owned(), reference.name.clone()),

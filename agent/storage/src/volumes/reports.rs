@@ -7,7 +7,7 @@ use meros_runtime::sync::lock;
 use meros_volumes::DiskCopy;
 use serde_json::json;
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::folder::Name;
 use super::leader::Session;
@@ -59,12 +59,8 @@ impl Volumes {
                 meros_link::volumes::KEEP_ALIVE,
                 client.report_copies(CopyReport { agent, names }),
             );
-            let answer =
-                match call.await.map_err(|_| Status::unavailable("the master is silent"))? {
-                    // A master of release 0.3.0.
-                    Err(status) if status.code() == Code::Unimplemented => return Ok(false),
-                    answer => answer?.into_inner(),
-                };
+            let answer = call.await.map_err(|_| Status::unavailable("the master is silent"))??;
+            let answer = answer.into_inner();
             is_compared = answer.is_compared;
             let forget = self
                 .folder

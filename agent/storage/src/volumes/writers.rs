@@ -19,7 +19,6 @@ use meros_volumes::{Writer, WriterReport, expected_database};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tonic::{Code, Response};
 use tracing::debug;
 
 use super::databases::find_database;
@@ -306,15 +305,7 @@ impl Volumes {
         let call = self.leader.call(|mut client, agent| {
             let ((namespace, name), report) = (volume.clone(), report.clone());
             let news = WriterNews { agent: Some(agent), namespace, name, report };
-            async move {
-                match client.report_writers(news).await {
-                    // Masters of release 0.3.0 limit no writers.
-                    Err(status) if status.code() == Code::Unimplemented => {
-                        Ok(Response::new(WriterVerdict::default()))
-                    }
-                    answer => answer,
-                }
-            }
+            async move { client.report_writers(news).await }
         });
         let verdict = call.await?;
         if let Some(written) = lock(&self.writers.ledger).by_volume.get_mut(volume) {

@@ -1,7 +1,6 @@
 //! Adds what attempts have had and used to the ledger.
 
 use meros_jobs::{Account, Ledger, Rates};
-use meros_proto::cluster_version::Gate;
 
 use crate::Millis;
 use crate::machine::Batch;
@@ -28,11 +27,9 @@ impl Batch {
     /// Call this once for an attempt that ends now.
     pub(crate) fn account_for(&mut self, id: RunId, index: u32) {
         let (run, now) = (&self.runs[&id], self.now());
-        if self.cluster_version().allows(Gate::TrainingJobs) {
-            let namespace = self.namespace_of(&run.info.spec.id);
-            for account in add(&mut self.ledger, namespace, &run.info, &run.live[&index], now) {
-                self.changes.mark(Key::Usage(account));
-            }
+        let namespace = self.namespace_of(&run.info.spec.id);
+        for account in add(&mut self.ledger, namespace, &run.info, &run.live[&index], now) {
+            self.changes.mark(Key::Usage(account));
         }
     }
 }

@@ -29,7 +29,6 @@ impl Batch {
         if run.info.result.is_some() || is_over || run.info.stopped.contains(&index) {
             return Ok(());
         }
-        self.require_training_jobs("index")?;
         self.run_mut(id).info.stopped.insert(index);
         match state {
             None => {

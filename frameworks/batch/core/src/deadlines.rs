@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use meros_proto::cluster_version::Gate;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
 use meros_service_core::{Call, TaskUpdate};
@@ -33,9 +32,8 @@ impl Batch {
         let task = &mut spec.task;
         if task.time_limit_seconds.is_some() && task.time_limit_grace_seconds.is_none() {
             let usual = task.kill_grace_seconds.unwrap_or(USUAL_GRACE_SECONDS);
-            let is_allowed = self.cluster_version().allows(Gate::TrainingJobs);
             task.time_limit_grace_seconds =
-                old.map_or(is_allowed.then_some(usual), |it| it.time_limit_grace_seconds);
+                old.map_or(Some(usual), |it| it.time_limit_grace_seconds);
         }
         spec
     }

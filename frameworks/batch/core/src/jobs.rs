@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use meros_proto::cluster_version::{ClusterVersion, Gate};
 use meros_service_core::RememberedVolumes;
 use serde::{Deserialize, Serialize};
 
@@ -86,26 +85,9 @@ impl Batch {
         edges.take_while(|edge| edge.0 == id).map(|edge| edge.1.clone()).collect()
     }
 
-    /// Without the masters' objects there is no upgrade that could be undone.
-    pub(crate) fn cluster_version(&self) -> ClusterVersion {
-        if self.awaits_objects {
-            self.objects.table().cluster_version()
-        } else {
-            ClusterVersion::LATEST
-        }
-    }
-
-    pub(crate) fn require_training_jobs(&self, path: &str) -> Result<(), Refusal> {
-        let allowed = self.cluster_version().require(Gate::TrainingJobs);
-        allowed.map_err(|why| Refusal::invalid(path, &why.to_string()))
-    }
-
     /// Whether [`Batch::put_job`] would take `spec`, if its namespace has room for it.
     pub fn check_job(&self, spec: &JobSpec) -> Result<(), Refusal> {
         validate::job(spec, self.jobs.get(&spec.id).map(|old| &*old.spec), self.now())?;
-        if spec.needs_format_4() {
-            self.require_training_jobs("/task")?;
-        }
         for name in spec.task.inputs.iter().filter_map(|it| it.job.as_ref()) {
             let why = format!("the job '{name}' is in another namespace");
             Refusal::unless(self.are_neighbours(&spec.id, name), "/task/inputs", &why)?;

@@ -478,7 +478,7 @@ impl LaunchQueue {
                         gang.nodes
                     )
                 }
-                false => "gangs need masters that are newer than 0.3.0".to_owned(),
+                false => "gangs need masters of Meros".to_owned(),
             };
         }
         let Some((needs, class)) = class.filter(|(_, class)| !class.rejections.is_empty()) else {

@@ -132,7 +132,7 @@ impl JobSpec {
         self.is_supervised() || self.owner.is_some()
     }
 
-    /// Whether it needs an agent that is newer than 0.3.0.
+    /// Whether its agent has to supervise it, run it as its owner, or store its logs.
     pub(crate) fn needs_job_support(&self) -> bool {
         self.needs_built_in() || self.task.keep_logs
     }

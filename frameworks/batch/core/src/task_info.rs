@@ -76,7 +76,6 @@ pub(crate) fn runtime_needs(spec: &JobSpec) -> RuntimeNeeds {
         RuntimeNeeds::of(info.as_ref(), labels.iter().filter(|_| spec.task.executor.is_none()))
             .run_as(spec.task.user.as_deref());
     let needs = if spec.task.gpus > 0 { needs.with_gpus() } else { needs };
-    let needs = if spec.needs_job_support() { needs.with_job_support() } else { needs };
     spec.task.secrets.iter().fold(needs, |needs, it| needs.with_secret(it.file.is_some()))
 }
 

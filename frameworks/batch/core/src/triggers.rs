@@ -61,7 +61,6 @@ impl Batch {
             return Ok((*run, false));
         }
         if !parameters.after.is_empty() {
-            self.require_training_jobs("/after")?;
             self.check_after(id, &parameters.after)?;
         }
         let submitter = submitter.map(|it| clip(it, SUBMITTER_BYTES_MAX).into());

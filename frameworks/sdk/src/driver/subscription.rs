@@ -65,7 +65,7 @@ pub(super) async fn subscribe(attempt: Attempt, inbox: mpsc::Sender<Input>) {
             if inbox.send(Input::Opened { attempt: number, stream_id }).await.is_err() {
                 return;
             }
-            // Masters of Mesos and those before 0.3.0 name no term.
+            // Masters of Mesos name no term.
             let term = stream.header(TERM_HEADER).and_then(|term| term.parse().ok());
             let Attempt { master, configured, discovered, .. } = &attempt;
             let replaced = async {

@@ -7,7 +7,7 @@ use meros_objects::{Event, Key, Object, Table};
 /// What the shell has learned about the masters' objects.
 #[derive(Debug, Clone)]
 pub enum ObjectEvent {
-    /// The masters have none, or show this framework none: Mesos, and releases before 0.3.0.
+    /// The masters are those of Mesos, which have none, or they show this framework none.
     Absent,
     /// The first after each connection is [`Event::All`], with the objects of all kinds.
     Changed(Event),

@@ -4,11 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::{Volume, Writing, accept_command};
 use meros_objects::{DEFAULT_NAMESPACE, Key, Spec};
-use meros_proto::cluster_version::{ClusterVersion, Gate};
 use serde::{Deserialize, Serialize};
 
 use crate::Mirror;
@@ -26,8 +24,8 @@ pub struct RememberedVolumes(BTreeMap<String, String>);
 /// What the masters say of their volumes, and which definitions name them. `H` identifies a definition.
 #[derive(Debug)]
 pub struct VolumeFacts<H> {
-    /// The default until the masters have listed their objects.
-    version: ClusterVersion,
+    /// Whether the masters have listed their objects. Until then, an unknown volume may well exist.
+    is_listed: bool,
     known: BTreeMap<Key, Facts>,
     /// The names as the definitions have them, without an instance's number.
     names: BTreeMap<H, BTreeSet<String>>,
@@ -45,7 +43,7 @@ struct Facts {
 /// The definitions that have to be looked at after a change of the mirror.
 #[derive(Debug)]
 pub enum VolumeUsers<H> {
-    /// All with volumes: a namespace or the cluster's version has changed.
+    /// All with volumes: a namespace has changed, or the masters have begun or ceased to list their objects.
     All,
     /// These.
     Only(BTreeSet<H>),
@@ -80,7 +78,7 @@ impl Facts {
 impl<H> Default for VolumeFacts<H> {
     fn default() -> Self {
         Self {
-            version: ClusterVersion::default(),
+            is_listed: false,
             known: BTreeMap::new(),
             names: BTreeMap::new(),
             users: BTreeMap::new(),
@@ -105,9 +103,10 @@ impl<H: Ord + Clone> VolumeFacts<H> {
             }
             self.known.extend(facts.map(|facts| (key.clone(), facts)));
         }
-        let general = [Namespace::KIND.name, VersionOfCluster::KIND.name];
-        if changed.iter().any(|key| general.contains(&key.kind.as_str())) {
-            self.version = mirror.table().cluster_version();
+        let was_listed = std::mem::replace(&mut self.is_listed, mirror.has_objects());
+        if was_listed != self.is_listed
+            || changed.iter().any(|key| key.kind == Namespace::KIND.name)
+        {
             return VolumeUsers::All;
         }
         VolumeUsers::Only(users)
@@ -129,10 +128,7 @@ impl<H: Ord + Clone> VolumeFacts<H> {
     /// Adds the volume that a name leads to, once that has data, unless it would replace one that no user gave up.
     pub fn remember(&self, namespace: &str, name: &str, memory: &mut RememberedVolumes) {
         let Some(facts) = self.get(namespace, name) else { return };
-        if self.remembers()
-            && facts.has_data
-            && memory.0.get(name).is_none_or(|known| facts.stands_for(known))
-        {
+        if facts.has_data && memory.0.get(name).is_none_or(|known| facts.stands_for(known)) {
             memory.0.insert(name.to_owned(), facts.identity.clone());
         }
     }
@@ -144,7 +140,7 @@ impl<H: Ord + Clone> VolumeFacts<H> {
         name: &str,
         memory: &RememberedVolumes,
     ) -> Option<String> {
-        let identity = memory.0.get(name).filter(|_| self.remembers())?;
+        let identity = memory.0.get(name).filter(|_| self.is_listed)?;
         self.explain(DEFAULT_NAMESPACE, namespace, name, identity)
     }
 
@@ -161,18 +157,14 @@ impl<H: Ord + Clone> VolumeFacts<H> {
 
     /// Whether a volume is known to exist neither in this namespace nor in `default`, from where apps are adopted.
     pub fn is_removed(&self, namespace: &str, name: &str) -> bool {
-        self.remembers()
+        self.is_listed
             && [namespace, DEFAULT_NAMESPACE].iter().all(|it| self.get(it, name).is_none())
     }
 
     /// The rules and the writers of a volume to which only one instance of an app may write.
     pub fn limit(&self, namespace: &str, name: &str) -> Option<&Writing> {
         let writing = &self.get(namespace, name)?.writing;
-        (self.version.allows(Gate::VolumeModes) && writing.is_limited()).then_some(writing)
-    }
-
-    fn remembers(&self) -> bool {
-        self.version.allows(Gate::RememberedVolumes)
+        writing.is_limited().then_some(writing)
     }
 
     fn get(&self, namespace: &str, name: &str) -> Option<&Facts> {

@@ -243,12 +243,12 @@ pub(super) fn send(request: Fetch, out: &mut Out) {
     out.effect(Effect::Call(Call::Extension(Message::Fetch(request))));
 }
 
-/// A request that names nothing to fetch ends the one with its id. An agent of release 0.3.0 goes on.
+/// A request that names nothing to fetch ends the one with its id.
 pub(super) fn withdrawal(request_id: String, agent: &AgentId, user: &str) -> Fetch {
     Fetch { request_id, agent_id: agent.to_string(), user: user.to_owned(), ..Fetch::default() }
 }
 
-/// An agent of release 0.3.0 would fetch without confinement.
+/// An agent that switches no users would fetch without confinement.
 pub(super) fn confines_fetches(marathon: &Marathon, agent: &AgentId) -> bool {
     let runtimes = marathon.agents.get(agent).and_then(|it| it.agent.as_ref()?.runtimes.as_ref());
     runtimes.is_some_and(|it| it.for_namespaces().confines_fetches())

@@ -216,9 +216,7 @@ fn an_update_that_one_agent_holds_up_for_good_is_failing() {
 
 #[test]
 fn a_namespaces_image_is_fetched_ahead_only_by_an_agent_that_confines_that() {
-    for (runtimes, is_asked) in
-        [("docker confines confines-fetches", true), ("docker confines", false)]
-    {
+    for (runtimes, is_asked) in [("docker confines", true), ("docker", false)] {
         let mut world = World::with(1, 3, |config| config.role = "shop".into());
         world.master.role = "shop";
         let (key, spec) =
@@ -226,7 +224,7 @@ fn a_namespaces_image_is_fetched_ahead_only_by_an_agent_that_confines_that() {
         world.objects.put(Object { key, spec, ..Object::default() });
         world.run_for(MOMENT);
         world.tell(ExtensionEvent::Hello { features: vec![Feature::Fetch, Feature::Agents] });
-        announce(&mut world, [runtimes; 3]);
+        announce(&mut world, ["docker confines"; 3]);
         let spec = |revision| RunSpec {
             id: id("/shop/a"),
             role: "shop".into(),
@@ -234,6 +232,7 @@ fn a_namespaces_image_is_fetched_ahead_only_by_an_agent_that_confines_that() {
             ..stop_first(1, revision, 0.0)
         };
         world.deploy(&[spec(1)]);
+        announce(&mut world, [runtimes; 3]);
         world.put(spec(2)).unwrap();
         world.run_for(MOMENT);
         let request = world.calls.iter().find_map(|call| match call {

@@ -6,11 +6,9 @@ use meros_marathon_core::apps::{KillSelection, Ordered, RunSpec, UpgradeStrategy
 use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::instances::{Goal, InstanceId};
 use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart};
-use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Object};
 use meros_placement::{Constraint, Operator};
-use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::v1::TaskState;
 use meros_service_core::AgentState::Active;
 use serde_json::{Value, json};
@@ -23,12 +21,6 @@ use crate::world::{World, app, changed, id, task_of};
 const MINUTE: Duration = Duration::from_secs(60);
 const START_FIRST: UpgradeStrategy =
     UpgradeStrategy { minimum_health_capacity: 1.0, maximum_over_capacity: 1.0 };
-
-fn cluster(version: ClusterVersion) -> World {
-    let mut world = World::with_feed(1, 2);
-    world.objects.put(VersionOfCluster::object(version));
-    world
-}
 
 /// Puts a volume with data on the first agent. `status` has further fields.
 fn put_volume(world: &mut World, (namespace, name): (&str, &str), mut status: Value) {
@@ -68,14 +60,13 @@ fn crash(world: &mut World, app: &str) {
 
 #[test]
 fn an_update_stops_a_database_first_unless_its_volume_is_shared_by_hand() {
-    for (version, status, most) in [
-        (ClusterVersion::LATEST, json!({"database": "Redis"}), 1),
-        (ClusterVersion::LATEST, json!({"mode": "single-writer"}), 1),
-        (ClusterVersion::LATEST, json!({"database": "Redis", "mode": "shared"}), 2),
-        (ClusterVersion::LATEST, json!({}), 2),
-        (ClusterVersion::LAST_AUTOMATIC, json!({"database": "Redis"}), 2),
+    for (status, most) in [
+        (json!({"database": "Redis"}), 1),
+        (json!({"mode": "single-writer"}), 1),
+        (json!({"database": "Redis", "mode": "shared"}), 2),
+        (json!({}), 2),
     ] {
-        let mut world = cluster(version);
+        let mut world = World::with_feed(1, 2);
         put_volume(&mut world, DATA, status.clone());
         let spec = RunSpec { upgrade: START_FIRST, ..with_volumes("/db", 1, &["data"]) };
         world.deploy(std::slice::from_ref(&spec));
@@ -87,7 +78,7 @@ fn an_update_stops_a_database_first_unless_its_volume_is_shared_by_hand() {
 
 #[test]
 fn a_second_writer_is_refused_and_one_from_before_the_limit_runs_until_it_ends() {
-    let mut world = cluster(ClusterVersion::LATEST);
+    let mut world = World::with_feed(1, 2);
     world.deploy(&[with_volumes("/db", 2, &["data"])]);
     put_volume(&mut world, DATA, json!({"mode": "single-writer"}));
     world.put(with_volumes("/db", 2, &["data"])).unwrap();
@@ -114,7 +105,7 @@ fn a_second_writer_is_refused_and_one_from_before_the_limit_runs_until_it_ends()
 
 #[test]
 fn a_new_database_with_two_instances_is_scaled_back_without_force() {
-    let mut world = cluster(ClusterVersion::LATEST);
+    let mut world = World::with_feed(1, 2);
     world.put(with_volumes("/db", 2, &["data"])).unwrap();
     put_volume(&mut world, DATA, json!({"database": "Redis"}));
     assert_eq!(most_tasks(&mut world), 1);
@@ -126,7 +117,7 @@ fn a_new_database_with_two_instances_is_scaled_back_without_force() {
 
 #[test]
 fn an_instance_waits_for_the_end_of_a_job_that_writes_to_its_volume() {
-    let mut world = cluster(ClusterVersion::LATEST);
+    let mut world = World::with_feed(1, 2);
     let writers = json!([{"instance": "c", "app": "repair", "disk": "d"}]);
     put_volume(&mut world, DATA, json!({"mode": "single-writer", "writers": writers}));
     world.put(with_volumes("/db", 1, &["data"])).unwrap();
@@ -138,7 +129,7 @@ fn an_instance_waits_for_the_end_of_a_job_that_writes_to_its_volume() {
 
 #[test]
 fn an_app_follows_a_move_and_waits_for_any_other_volume_until_a_user_accepts_it() {
-    let mut world = cluster(ClusterVersion::LATEST);
+    let mut world = World::with_feed(1, 2);
     let spec = with_volumes("/db", 1, &["data"]);
     world.deploy(std::slice::from_ref(&spec));
     put_volume(&mut world, DATA, json!({"id": "first"}));
@@ -172,23 +163,9 @@ fn an_app_follows_a_move_and_waits_for_any_other_volume_until_a_user_accepts_it(
 }
 
 #[test]
-fn nothing_is_remembered_until_the_upgrade_is_finalized() {
-    let mut world = cluster(ClusterVersion::LAST_AUTOMATIC);
-    put_volume(&mut world, DATA, json!({"id": "first"}));
-    world.deploy(&[with_volumes("/db", 0, &["data"])]);
-    let is_stored =
-        |world: &World| String::from_utf8_lossy(&world.store["current:/db"]).contains("first");
-    assert!(!is_stored(&world));
-    world.objects.put(VersionOfCluster::object(ClusterVersion::LATEST));
-    world.run_for(MINUTE);
-    assert!(is_stored(&world));
-}
-
-#[test]
 fn neither_a_new_role_nor_a_new_namespace_leaves_a_volume_behind() {
     let mut world = World::with(1, 2, |config| config.role = "shop".into());
     world.master.role = "shop";
-    world.objects.put(VersionOfCluster::object(ClusterVersion::LATEST));
     put_volume(&mut world, ("default", "data-0"), json!({"id": "numbered"}));
     put_volume(&mut world, DATA, json!({"id": "plain"}));
     let ordered =
@@ -213,7 +190,7 @@ fn neither_a_new_role_nor_a_new_namespace_leaves_a_volume_behind() {
 
 #[test]
 fn an_update_whose_constraints_exclude_the_agent_of_its_volume_stops_nothing() {
-    let mut world = cluster(ClusterVersion::LATEST);
+    let mut world = World::with_feed(1, 2);
     put_volume(&mut world, DATA, json!({}));
     world.deploy(&[with_volumes("/db", 1, &["data"])]);
     let on = |host: &str| {
@@ -279,7 +256,7 @@ fn every_way_to_fewer_instances_keeps_the_persistent_volumes_that_scaling_keeps(
 
 #[test]
 fn a_change_names_the_apps_that_lose_the_volumes_of_their_images() {
-    let mut world = cluster(ClusterVersion::LATEST);
+    let mut world = World::with_feed(1, 2);
     for (name, expected) in [
         ("/with-volume", vec![EmptyStart::ImageVolume { app: id("/with-volume") }]),
         ("/plain", Vec::new()),
@@ -319,7 +296,7 @@ fn each_change_that_hides_data_from_its_app_is_warned_of_or_refused() {
         (None, mounting("existing", "/data"), Some(vec![])),
         (None, mounting("data", "/other"), Some(vec![])),
     ] {
-        let mut world = cluster(ClusterVersion::LATEST);
+        let mut world = World::with_feed(1, 2);
         put_volume(&mut world, DATA, json!({"database": database}));
         put_volume(&mut world, ("default", "existing"), json!({}));
         world.deploy(std::slice::from_ref(&first));
@@ -333,7 +310,7 @@ fn each_change_that_hides_data_from_its_app_is_warned_of_or_refused() {
 
 #[test]
 fn a_renamed_database_is_refused_for_each_number_and_after_an_update_that_never_ran() {
-    let mut world = cluster(ClusterVersion::LATEST);
+    let mut world = World::with_feed(1, 2);
     for name in ["data", "data-0", "data-1", "new-0"] {
         put_volume(&mut world, ("default", name), json!({"database": "Redis"}));
     }

@@ -86,7 +86,6 @@ pub(super) async fn order<T: DeserializeOwned>(
                 Err("the agent needs --access cluster, or --anonymous-exec on loopback".into())
             }
             400 => Err("the agent needs a later release for this".to_owned()),
-            404 => Err("the agent needs release 0.3.0 or later".to_owned()),
             _ => Err(String::from_utf8_lossy(&body).into_owned()),
         }
     };

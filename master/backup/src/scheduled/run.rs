@@ -109,13 +109,12 @@ async fn save_volume(
     let home = status.agent.map(|it| it.id).or(status.claims.first().map(|it| it.agent.clone()));
     let agent = agents::wait_for(term, home.as_deref()).await?;
     let grant = backups.secrets.grant_by_name(&agent.id, key).await.map_err(|it| it.to_string())?;
-    let (keep, verify_cron) = (BTreeMap::new(), String::new());
     let work = Work::Save {
         volume: key.name.clone(),
         grant,
         is_confined: rules.is_some(),
-        backup: Box::new(Backup { keep, verify_cron, may_shrink: false, ..backup.clone() }),
-        policy: Some(Policy { created: Some(volume.created.clone()), ..policy }),
+        backup: Box::new(backup.clone()),
+        policy: Policy { created: Some(volume.created.clone()), ..policy },
     };
     agents::order(term, &agent, repository, work).await
 }
@@ -136,7 +135,7 @@ async fn save_cluster(
     let saving = async {
         let restic = repository::on_this_host(term, repository).await?;
         let history = restic.prepare(CLUSTER).await?;
-        let made = crate::of(&term.masters, Some(&term.store), &term.identity.work_dir).await;
+        let made = crate::of(&term.masters, &term.store, &term.identity.work_dir).await;
         let (data, _) = made.map_err(|it| it.to_string())?;
         let new =
             history.next(&policy, Contents { bytes: data.len() as u64, is_unprepared: false });

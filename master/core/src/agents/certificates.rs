@@ -26,17 +26,10 @@ impl Master {
             ip: spec.ip_text(),
             boot: format!("{boot:.BOOT_CHARS_MAX$}"),
         };
-        // Also rejected while there are masters of earlier releases: `bind_agents` follows then.
+        // It is rejected if the agent is bound already.
         let _ = self.registry.propose(AgentBound { agent: id.clone(), holder }, out);
         if self.registry.state().location(id) != Some(&location) {
             let _ = self.registry.propose(AgentLocated { agent: id.clone(), location }, out);
-        }
-    }
-
-    /// Binds the agents that registered before the cluster's version allowed it.
-    pub(crate) fn bind_agents(&mut self, out: &mut Out) {
-        for id in Vec::from_iter(self.agents.by_id.keys().cloned()) {
-            self.bind_agent(&id, out);
         }
     }
 }

@@ -27,7 +27,7 @@ use crate::arena::{AgentIx, FrameworkIx};
 use crate::frameworks::Frameworks;
 use crate::output::{AgentMessage, Effect, Notice, Refusal};
 use crate::registry::ops::{DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped};
-use crate::registry::{Activity, DrainConfig, Rejected, State};
+use crate::registry::{Activity, DrainConfig, State};
 use crate::timers::Timer;
 use crate::{Master, Out};
 
@@ -85,10 +85,6 @@ impl Master {
         let deadline = order.deadline(now.wall, id, self.registry.state());
         match deadline.map(|deadline| self.registry.propose(until(deadline), out)) {
             Some(Ok(())) => self.agent_feed.mark(id),
-            // Until all masters are upgraded, a drain is what it was.
-            Some(Err(Rejected::TooNew { .. })) if order.move_within.is_none() => {
-                self.record(at_once, out);
-            }
             Some(Err(rejected)) => return Err(Refusal::Conflict(rejected.to_string())),
             None => self.record(at_once, out),
         }

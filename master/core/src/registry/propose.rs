@@ -57,7 +57,7 @@ impl Registry {
     }
 
     /// Creates the cluster if it doesn't exist, with this master's id as the cluster's id. Raises
-    /// the cluster's version to what all masters support, as far as that needs no operator.
+    /// a version below [`ClusterVersion::OLDEST`]: the masters of such releases are refused, so none has to agree.
     pub(crate) fn ensure_cluster(
         &mut self,
         now: Now,
@@ -65,13 +65,15 @@ impl Registry {
         known: u32,
         out: &mut Out,
     ) {
+        let oldest = ClusterVersion::OLDEST.0;
         if self.state.cluster().is_none() {
             let id = ClusterId::parse(master.as_str()).expect("both are names of one kind");
-            let created = ClusterCreated { id, version: known.min(VERSION), created: now.wall };
+            let created =
+                ClusterCreated { id, version: known.clamp(oldest, VERSION), created: now.wall };
             let proposed = self.propose(created, out);
             debug_assert_eq!(proposed, Ok(()), "there was no cluster");
         }
-        self.raise_version(known.min(ClusterVersion::LAST_AUTOMATIC.0), out);
+        self.raise_version(oldest, out);
     }
 
     /// Raises the cluster's version, unless it is that high already.

@@ -48,7 +48,7 @@ pub struct State {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cluster {
     pub id: ClusterId,
-    /// The lowest version among the masters. Newer operations can't be proposed yet.
+    /// Its [`ClusterVersion`]. Newer operations can't be proposed yet.
     pub version: u32,
     pub created: Timestamp,
 }

@@ -11,11 +11,11 @@ use meros_proto::v1::TaskState;
 use super::extension::{events, opted_in};
 use crate::registry::{Activity, DrainConfig, Op, State};
 use crate::testing::{
-    Cluster, Effects, Scheduler, TestAgent, agent_spec, aware, config, reported, task_id, uuid,
+    Cluster, Effects, Scheduler, TestAgent, agent_spec, aware, reported, task_id, uuid,
 };
 use crate::{
-    AgentMessage, AgentOrder, Answer, Config, DrainOrder, EvictionAnswer, ExtensionCall,
-    FrameworkReport, FrameworkSpec, SchedulerCall,
+    AgentMessage, AgentOrder, Answer, DrainOrder, EvictionAnswer, ExtensionCall, FrameworkReport,
+    FrameworkSpec, SchedulerCall,
 };
 
 const TOTAL: &str = "cpus:4;mem:1024";
@@ -138,20 +138,18 @@ fn a_cancelled_drain_withdraws_its_requests_and_kills_nothing() {
 
 #[test]
 fn the_deadline_depends_on_the_order_and_on_the_cluster() {
-    // Other agents, the registry's version, grace and deadline of the order; the time to move.
-    for (others, version, grace, within, expected) in [
-        (1, 5, None, None, Ok(Some(600))),
-        (1, 5, Some(7), None, Ok(Some(7))),
-        (1, 5, Some(7), Some(90), Ok(Some(90))),
-        (1, 5, None, Some(0), Ok(None)),
-        (0, 5, None, None, Ok(None)),
-        (0, 5, None, Some(90), Ok(Some(90))),
-        (1, 4, None, None, Ok(None)),
-        (1, 4, None, Some(90), Err(409)),
-        (1, 5, None, Some(u64::MAX), Err(400)),
-        (1, 5, Some(u64::MAX), None, Ok(Some(2_592_000))),
+    // Other agents, grace and deadline of the order; the time to move.
+    for (others, grace, within, expected) in [
+        (1, None, None, Ok(Some(600))),
+        (1, Some(7), None, Ok(Some(7))),
+        (1, Some(7), Some(90), Ok(Some(90))),
+        (1, None, Some(0), Ok(None)),
+        (0, None, None, Ok(None)),
+        (0, None, Some(90), Ok(Some(90))),
+        (1, None, Some(u64::MAX), Err(400)),
+        (1, Some(u64::MAX), None, Ok(Some(2_592_000))),
     ] {
-        let mut cluster = Cluster::with(Config { masters_support: version, ..config() }, vec![]);
+        let mut cluster = Cluster::new();
         let (mover, on) = cluster.running(moving());
         (0..others).for_each(|_| drop(cluster.agent(TOTAL)));
         let (max_grace, move_within) = (grace.map(seconds), within.map(seconds));
@@ -161,7 +159,7 @@ fn the_deadline_depends_on_the_order_and_on_the_cluster() {
             Answer::Refused(refusal) => Err(refusal.status()),
             _ => Ok(evictions(&seen, &mover).0.pop()),
         };
-        assert_eq!(found, expected, "{order:?} with {others} others, version {version}");
+        assert_eq!(found, expected, "{order:?} with {others} others");
         assert_eq!(kills_all(&seen, &on), expected == Ok(None), "{order:?}");
     }
 }

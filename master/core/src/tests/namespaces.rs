@@ -70,7 +70,7 @@ fn a_confined_task_goes_only_to_an_agent_that_can_confine_it() {
     for (network, runtimes, expected) in [
         ("mesos-bridge", &[CONFINES, MAPS_ROOT][..], Ok(true)),
         ("mesos-bridge", &[CONFINES, "docker"], Err("--userns-remap")),
-        ("mesos-bridge", &[], Err("0.3.0")),
+        ("mesos-bridge", &[], Err("that switches users")),
         ("blue", &[CONFINES, MAPS_ROOT, "networks=blue"], Err("--cluster-network")),
         ("blue", &[CONFINES, MAPS_ROOT, meros_namespaces::CLUSTER_NETWORK], Ok(true)),
     ] {

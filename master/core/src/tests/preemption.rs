@@ -12,13 +12,13 @@ use meros_proto::wire::{self, Encoding};
 use crate::registry::ops::{PriorityClassSet, QuotasSet};
 use crate::registry::{MachineId, PriorityClass, Quota, Unavailability, Window};
 use crate::testing::{
-    Cluster, Effects, Scheduler, TestAgent, aware, config, resources, role, task, task_id,
+    Cluster, Effects, Scheduler, TestAgent, aware, resources, role, task, task_id,
 };
 use crate::tests::demand::{SECOND, demand, end, fill, reporter, send, want, why};
 use crate::tests::extension::{events, opted_in};
 use crate::{
-    Answer, Config, EvictionAnswer, ExtensionCall, Input, LaunchTask, MaintenanceOrder,
-    PreemptionOutcome, ReplyTo, SchedulerCall,
+    Answer, EvictionAnswer, ExtensionCall, Input, LaunchTask, MaintenanceOrder, PreemptionOutcome,
+    ReplyTo, SchedulerCall,
 };
 
 fn try_class(cluster: &mut Cluster, name: &str, class: Option<PriorityClass>) -> (Answer, Effects) {
@@ -300,11 +300,9 @@ fn a_higher_priority_gets_freed_resources_before_an_older_demand() {
 }
 
 #[test]
-fn classes_are_validated_and_wait_for_all_masters_to_be_upgraded() {
+fn classes_are_validated_and_survive_a_restart() {
     let is_done = |(answer, _): (Answer, Effects)| matches!(answer, Answer::Done);
-    let mut cluster = Cluster::with(Config { masters_support: 4, ..config() }, Vec::new());
-    assert!(!is_done(try_class(&mut cluster, "a", class(1, false))));
-    cluster.input(Input::MastersSupport { version: 5 });
+    let mut cluster = Cluster::new();
     assert!(!is_done(try_class(&mut cluster, "A", class(1, false))));
     assert!(!is_done(try_class(&mut cluster, "a", None)));
     let added =

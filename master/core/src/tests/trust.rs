@@ -1,13 +1,15 @@
-//! Certificates and cluster versions while some masters run an earlier release.
+//! Certificates, and the cluster's version.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use meros_proto::cluster_version::ClusterVersion;
-use meros_proto::ids::AgentId;
+use meros_proto::ids::{AgentId, ClusterId};
 use meros_proto::time::Timestamp;
 
-use crate::registry::ops::{AgentAdmitted, AgentBound, AgentGone, AgentUnreachable};
+use crate::registry::ops::{
+    AgentAdmitted, AgentBound, AgentGone, AgentUnreachable, ClusterCreated,
+};
 use crate::registry::{JoinSecrets, Op, Secret, State, Trust, VERSION};
 use crate::testing::{Cluster, agent_spec, config};
 use crate::{AgentSpec, Answer, Config, Input, ReplyTo, TrustOrder};
@@ -23,7 +25,7 @@ fn order(cluster: &mut Cluster, order: TrustOrder) -> Result<(), String> {
 }
 
 #[test]
-fn operations_unknown_to_older_masters_are_not_proposed() {
+fn the_authority_and_its_secrets_survive_a_restart() {
     let secrets = |text: &'static [u8]| {
         let secret = Secret(Bytes::from_static(text));
         JoinSecrets { master: secret.clone(), agent: secret }
@@ -31,12 +33,7 @@ fn operations_unknown_to_older_masters_are_not_proposed() {
     let key = Secret(Bytes::from_static(b"key"));
     let certificate = Bytes::from_static(b"first");
     let trust = Trust { certificate, key: key.clone(), secrets: secrets(b"old"), former: None };
-    let mut cluster = Cluster::with(Config { masters_support: 1, ..config() }, Vec::new());
-    assert_eq!(
-        order(&mut cluster, TrustOrder::Establish(trust.clone())),
-        Err("operation 25 needs a cluster of version 2, this one is of 1".to_owned())
-    );
-    cluster.input(Input::MastersSupport { version: 2 });
+    let mut cluster = Cluster::new();
     assert_eq!(order(&mut cluster, TrustOrder::Establish(trust)), Ok(()));
     let renew = TrustOrder::Renew {
         certificate: Bytes::from_static(b"second"),
@@ -44,16 +41,9 @@ fn operations_unknown_to_older_masters_are_not_proposed() {
         bridge: Bytes::new(),
         good_for: Duration::from_secs(7),
     };
-    assert_eq!(
-        order(&mut cluster, renew.clone()),
-        Err("operation 27 needs a cluster of version 3, this one is of 2".to_owned())
-    );
-    cluster.input(Input::MastersSupport { version: VERSION + 1 });
     assert_eq!(order(&mut cluster, renew), Ok(()));
     assert_eq!(order(&mut cluster, TrustOrder::ChangeSecrets(secrets(b"new"))), Ok(()));
     cluster.restart();
-    let version = cluster.master.registry.state().cluster().map(|cluster| cluster.version);
-    assert_eq!(version, Some(ClusterVersion::LAST_AUTOMATIC.0));
     let known = cluster.master.registry.state().trust().expect("it survives the master");
     assert_eq!(known.secrets, secrets(b"new"));
     assert_eq!(known.certificate, "second");
@@ -62,21 +52,21 @@ fn operations_unknown_to_older_masters_are_not_proposed() {
     assert_eq!(former.until, cluster.now.wall + Duration::from_secs(7));
 }
 
+fn version(cluster: &Cluster) -> Option<u32> {
+    State::fold(&cluster.log).expect("the log of a master").cluster().map(|it| it.version)
+}
+
 #[test]
-fn an_upgrade_is_finalized_only_on_request_and_with_all_masters_upgraded() {
-    let version = |cluster: &Cluster| {
-        State::fold(&cluster.log).expect("the log of a master").cluster().map(|it| it.version)
-    };
+fn an_upgrade_is_finalized_only_when_all_masters_are_known_to_be_upgraded() {
     let finalize = |cluster: &mut Cluster| {
         let reply = ReplyTo(cluster.number());
         let seen = cluster.input(Input::FinalizeUpgrade { reply });
         matches!(seen.answer(reply), Some(Answer::Done))
     };
-    let previous = ClusterVersion::LAST_AUTOMATIC.0;
-    let mut cluster = Cluster::with(Config { masters_support: previous, ..config() }, Vec::new());
+    let mut cluster = Cluster::with(Config { masters_support: 0, ..config() }, Vec::new());
     assert!(!finalize(&mut cluster));
     cluster.input(Input::MastersSupport { version: VERSION });
-    assert_eq!(version(&cluster), Some(previous));
+    assert_eq!(version(&cluster), Some(ClusterVersion::OLDEST.0));
     assert!(finalize(&mut cluster) && finalize(&mut cluster));
     assert_eq!(version(&cluster), Some(VERSION));
 
@@ -86,14 +76,19 @@ fn an_upgrade_is_finalized_only_on_request_and_with_all_masters_upgraded() {
 }
 
 #[test]
-fn agents_are_bound_to_their_certificates_once_all_masters_know_of_that() {
-    let mut cluster = Cluster::with(Config { masters_support: 4, ..config() }, Vec::new());
-    let spec = AgentSpec { holder: Some("h".to_owned()), ..agent_spec("cpus:1") };
-    let (agent, _) = cluster.register(None, spec, Vec::new(), Vec::new());
-    let state = |cluster: &Cluster| State::fold(&cluster.log).expect("the log of a master");
-    assert_eq!(state(&cluster).holders().of(&agent.id), None);
-    cluster.input(Input::MastersSupport { version: VERSION });
-    assert_eq!(state(&cluster).holders().of(&agent.id), Some("h"));
+fn a_cluster_of_an_old_version_is_raised_before_its_first_agent_is_bound() {
+    for old in 1..ClusterVersion::OLDEST.0 {
+        let id = ClusterId::parse("old").expect("a valid id");
+        let created = ClusterCreated { id, version: old, created: Timestamp::default() };
+        let silent_masters = Config { masters_support: 0, ..config() };
+        let mut cluster = Cluster::with(silent_masters, vec![created.into()]);
+        let spec = AgentSpec { holder: Some("h".to_owned()), ..agent_spec("cpus:1") };
+        let (agent, _) = cluster.register(None, spec, Vec::new(), Vec::new());
+        assert_eq!(version(&cluster), Some(ClusterVersion::OLDEST.0), "{old}");
+        let state = State::fold(&cluster.log).expect("the log of a master");
+        assert_eq!(state.holders().of(&agent.id), Some("h"), "{old}");
+        assert!(state.location(&agent.id).is_some(), "{old}");
+    }
 }
 
 #[test]

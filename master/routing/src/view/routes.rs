@@ -142,9 +142,6 @@ impl Context<'_> {
         }
         for (gateway, GatewayView { hostname, problems, .. }) in serving() {
             let hello = &gateway.hello;
-            if rule.has_site_options() && !hello.has_site_options {
-                checked.note(format!("the gateway on {hostname} is too old for its options"));
-            }
             let ports =
                 [(hello.http_port, gateway.http_port()), (hello.https_port, gateway.https_port())];
             for (port, _) in ports.into_iter().filter(|it| it.0 != 0 && it.1.is_none()) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_objects::{Event, Key, Object, Spec};
-use meros_proto::cluster_version::{ClusterVersion, Gate};
+use meros_proto::cluster_version::ClusterVersion;
 use meros_runtime::clock::Clock;
 use serde_json::json;
 use tokio::sync::{Mutex, broadcast};
@@ -18,8 +18,6 @@ use super::transaction::Transaction;
 use crate::log::raft::{Node, Registry};
 use crate::store::ReservedRows;
 
-/// Masters of earlier cluster versions would let frameworks use the objects' part of the store.
-const CLUSTER_VERSION_MIN: u32 = 5;
 /// How long a read or a change may take.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -97,9 +95,9 @@ impl Objects {
                 });
                 let result = result?;
                 let Some(changes) = changes else { return Ok((result, revision)) };
-                self.check_cluster_version().await?;
                 if version == ClusterVersion::default() {
-                    // The cluster was founded only just now, so the decision didn't know its version.
+                    // The decision didn't know the version, which gates depend on.
+                    self.until_founded().await;
                     continue;
                 }
                 if let Some(revision) = self.store.commit(changes).await? {
@@ -111,14 +109,13 @@ impl Objects {
         .await
     }
 
-    /// Stores a policy that a flag asks for, unless the cluster has one of that name, or `gate` is closed.
-    pub async fn create_policy<S: Spec>(&self, name: &str, policy: S, gate: Gate) {
-        self.until_supported().await;
+    /// Stores a policy that a flag asks for, unless the cluster has one of that name.
+    pub async fn create_policy<S: Spec>(&self, name: &str, policy: S) {
+        self.until_founded().await;
         let (key, spec) = (Key::of::<S>("", name), json!(policy));
         loop {
             let created = self.change(|transaction| {
-                let table = transaction.table;
-                if table.get(&key).is_none() && table.cluster_version().allows(gate) {
+                if transaction.table.get(&key).is_none() {
                     transaction.put(Object {
                         key: key.clone(),
                         spec: spec.clone(),
@@ -135,23 +132,10 @@ impl Objects {
         }
     }
 
-    /// Waits until all masters have a release with objects, or this one stops.
-    pub async fn until_supported(&self) {
+    /// Waits until the cluster exists, or this master stops. A new master answers requests a moment before that.
+    pub async fn until_founded(&self) {
         if let Ok(mut version) = self.registry.read_state(Registry::version) {
-            let _ = version.wait_for(|it| *it >= Some(CLUSTER_VERSION_MIN)).await;
-        }
-    }
-
-    /// A new master answers requests a moment before its cluster is founded: this waits for that.
-    pub async fn check_cluster_version(&self) -> Result<(), ObjectError> {
-        let version = self.registry.read_state(Registry::version);
-        let mut version = version.map_err(|error| ObjectError::Unavailable(error.to_string()))?;
-        match version.wait_for(Option::is_some).await.map(|it| *it) {
-            Ok(Some(CLUSTER_VERSION_MIN..)) => Ok(()),
-            Ok(_) => Err(ObjectError::Conflict(
-                "this needs release 0.3.0 or later on all masters".to_owned(),
-            )),
-            Err(_) => Err(ObjectError::Unavailable("the master is stopping".to_owned())),
+            let _ = version.wait_for(Option::is_some).await;
         }
     }
 }

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use meros_master_store::Usage;
-use meros_proto::cluster_version::ClusterVersion;
 use tokio::time::{Instant, sleep};
 
 use super::handle::StoreHandle;
-use crate::objects::Objects;
 
 /// Changes stay at least so long, for watchers and for requests that are repeated.
 const RECENT: Duration = Duration::from_secs(30);
@@ -15,16 +13,12 @@ const RECENT: Duration = Duration::from_secs(30);
 const PAUSE_FACTOR: u32 = 2;
 
 /// Runs on every master, and never completes while the store runs.
-pub async fn trim_histories(store: StoreHandle, objects: Objects) {
+pub async fn trim_histories(store: StoreHandle) {
     let mut usage = store.usage();
     while usage.wait_for(Usage::may_need_trimming).await.is_ok() {
-        // Earlier releases don't know the operation.
-        let is_known =
-            objects.read(|it| it.table.cluster_version()) >= ClusterVersion::LAST_AUTOMATIC;
         let (term, now) = (store.shared.leader_term(), store.trimmings(0).await);
         sleep(RECENT).await;
         if let Some(earlier) = now
-            && is_known
             && term.is_some_and(|it| store.shared.leader_term() == Some(it))
         {
             trim(&store, earlier.revision).await;

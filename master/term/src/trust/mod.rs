@@ -41,6 +41,3 @@ pub use join_commands::print_join_commands;
 pub use join_tokens::tokens;
 pub use renewal::{CertificateRenewer, has_names};
 pub use revocation::Revocations;
-
-/// From this version of the cluster on, all masters know expiring tokens and the certificates of agents.
-pub const CLUSTER_VERSION: u32 = 5;

@@ -10,9 +10,9 @@ use crate::{Limit, Privilege, Rules};
 
 /// In an agent's list of runtimes: it obeys [`CONFINED`].
 pub const CONFINES: &str = "confines";
-/// In the same list: it obeys the mark of [`Rules::confine_fetch`].
+/// In the same list: it obeys the mark of [`Rules::confine_fetch`]. All agents do, but release 0.4.0 asks.
 pub const CONFINES_FETCHES: &str = "confines-fetches";
-/// In the same list: it obeys [`CONFINED`] among the labels of a custom executor.
+/// In the same list: it obeys [`CONFINED`] among the labels of a custom executor. Likewise.
 pub const CONFINES_EXECUTORS: &str = "confines-executors";
 /// In the same list: the root of its built-in runtime's containers isn't the host's.
 pub const MAPS_ROOT: &str = "maps-root";
@@ -21,7 +21,6 @@ pub const MAPS_ROOT: &str = "maps-root";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Abilities {
     confines: bool,
-    confines_fetches: bool,
     maps_root: bool,
     has_daemon: bool,
 }
@@ -30,25 +29,18 @@ impl Abilities {
     /// Reads an agent's list of runtimes.
     pub fn of(runtimes: &[String]) -> Self {
         let has = |name: &str| runtimes.iter().any(|it| it == name);
-        Self {
-            confines: has(CONFINES),
-            confines_fetches: has(CONFINES_FETCHES),
-            maps_root: has(MAPS_ROOT),
-            has_daemon: has("docker"),
-        }
+        Self { confines: has(CONFINES), maps_root: has(MAPS_ROOT), has_daemon: has("docker") }
     }
 
     /// Whether the agent may be asked to fetch ahead for a confined task.
     pub fn confines_fetches(self) -> bool {
-        self.confines && self.confines_fetches
+        self.confines
     }
 
     /// Why the agent gets no confined task, or none that isn't of the type DOCKER.
     pub fn refusal(self, is_docker: bool) -> Option<&'static str> {
         if !self.confines {
-            return Some(
-                "a task of a namespace needs an agent of release 0.3.0 or later that switches users",
-            );
+            return Some("a task of a namespace needs an agent that switches users");
         }
         let is_safe = self.maps_root || is_docker && self.has_daemon;
         (!is_safe).then_some("a task of a namespace needs an agent with --userns-remap, or Docker")

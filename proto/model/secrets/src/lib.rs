@@ -15,7 +15,5 @@ pub use reference::{FileOptions, GRANT_SEPARATOR, Reference, Store, split_grant}
 /// The largest value.
 pub const VALUE_BYTES_MAX: usize = 500 << 10;
 
-/// The feature in the Hello of an agent that delivers secrets.
+/// The feature in the Hello of an agent without which release 0.4.0 gives it no secrets.
 pub const AGENT_FEATURE: &str = "secrets";
-/// What the master adds to the runtimes of any other agent in its feed.
-pub const WITHOUT_SECRETS: &str = "without=secrets";

@@ -194,12 +194,11 @@ impl Status {
     /// Takes the report of the agent with the work directory `disk`, and adds its candidate.
     ///
     /// # Errors
-    /// The candidate is refused, which happens only if the limits are `enforced`. The rest of the report is taken.
+    /// The candidate is refused. The rest of the report is taken.
     pub fn note_writers(
         &mut self,
         disk: &str,
         report: &WriterReport,
-        enforced: bool,
     ) -> Result<(), WriterConflict> {
         self.forget_ended_writers();
         let writing = &mut self.writing;
@@ -216,7 +215,7 @@ impl Status {
         let running = report.running.iter().take(REPORTED_MAX);
         writing.writers.extend(running.map(|writer| writer.bounded(disk)));
         let candidate = report.candidate.as_ref().map(|writer| writer.bounded(disk));
-        let conflict = candidate.as_ref().filter(|_| enforced).and_then(|candidate| {
+        let conflict = candidate.as_ref().and_then(|candidate| {
             writing.writers.iter().find_map(|running| writing.conflict(running, candidate))
         });
         writing.writers.extend(candidate.filter(|_| conflict.is_none()));
@@ -313,7 +312,7 @@ mod tests {
             let is_admitted = |candidate| {
                 let mut status = claimed(mode, &["a"]);
                 let report = WriterReport::new(found, &[&running], Some(candidate));
-                let result = status.note_writers("a", &report, true);
+                let result = status.note_writers("a", &report);
                 assert_eq!(status.writer_warning(), None);
                 result.is_ok()
             };
@@ -327,7 +326,7 @@ mod tests {
         let other = writer("2", "/other", "busybox");
         let running = [vec![&other; 20], vec![&first]].concat();
         let report = WriterReport::new(None, &running, Some(&writer("3", "/db", "redis")));
-        let refusal = claimed(Mode::Auto, &["a"]).note_writers("a", &report, true).unwrap_err();
+        let refusal = claimed(Mode::Auto, &["a"]).note_writers("a", &report).unwrap_err();
         assert_eq!(refusal.to_string(), "it holds a database (Redis), and /db writes to it");
     }
 
@@ -335,10 +334,10 @@ mod tests {
     fn a_writer_on_another_agent_counts_until_its_claim_ends() {
         let mut status = claimed(Mode::Auto, &["a", "b"]);
         let ask = |id| WriterReport::new(Some("etcd"), &[], Some(&writer(id, "/db", "")));
-        status.note_writers("a", &ask("1"), true).unwrap();
-        assert!(status.note_writers("b", &ask("2"), true).is_err());
+        status.note_writers("a", &ask("1")).unwrap();
+        assert!(status.note_writers("b", &ask("2")).is_err());
         status.end_claims(|claim| claim.disk == "a");
-        status.note_writers("b", &ask("2"), true).unwrap();
+        status.note_writers("b", &ask("2")).unwrap();
 
         assert_eq!(status.sole_user_other_than(&home("a")), None);
         status.writing.mode = Mode::SingleWriter;
@@ -351,11 +350,13 @@ mod tests {
         let (first, second) = (writer("1", "", ""), writer("2", "/db", "mysql"));
         let mut status = claimed(Mode::Auto, &["a"]);
         let report = WriterReport::new(Some("MySQL"), &[&first], Some(&second));
-        assert!(status.clone().note_writers("a", &report, true).is_err());
-        status.note_writers("a", &report, false).unwrap();
+        assert!(status.clone().note_writers("a", &report).is_err());
+        status
+            .note_writers("a", &WriterReport::new(Some("MySQL"), &[&first, &second], None))
+            .unwrap();
         let warning = status.writer_warning().unwrap();
         assert!(warning.contains("the container 1 writes to it, and so does /db"), "{warning}");
-        status.note_writers("a", &WriterReport::new(None, &[], None), true).unwrap();
+        status.note_writers("a", &WriterReport::new(None, &[], None)).unwrap();
         assert_eq!(status.writer_warning(), None);
         assert!(status.writing.is_limited(), "the files are still there");
     }

@@ -103,7 +103,6 @@ impl Membership {
     pub async fn name_agent(&self, name: String, master: &str) {
         *self.0.names.lock().await = vec![name];
         if let Err(why) = self.add_names(&[master.to_owned()]).await {
-            // As masters before 0.3.0 do.
             info!(why, "the master didn't put the agent's id into its certificate");
             self.0.unnamed.notify_one();
         }

@@ -87,14 +87,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
 
 async fn print_history(flags: &Flags, since: &str) -> Result<(), Failure> {
     let path = meros_web::url("/history", &[("since", since)]);
-    let History { events } = match Api::master(&flags.cluster.master).get(&path).await {
-        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
-            return Err(Failure::new(
-                "the leading master has no history: it runs a release before 0.4.0",
-            ));
-        }
-        read => read?,
-    };
+    let History { events } = Api::master(&flags.cluster.master).get(&path).await?;
     // `ann` also finds the member `shop/ann`.
     let is_user =
         |it: &str| it == flags.filter || it.split_once('/').is_some_and(|it| it.1 == flags.filter);

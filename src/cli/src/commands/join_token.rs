@@ -38,9 +38,7 @@ pub const TTL: Duration = Duration::from_secs(24 * 3_600);
 /// Asks for tokens that expire. `change` revokes all earlier ones.
 pub async fn ask(master: &Api, ttl: Duration, change: bool) -> Result<JoinTokens, Failure> {
     let order = json!(TokenOrder { change, ttl_seconds: Some(ttl.as_secs()) });
-    let tokens: JoinTokens = master.post("/masters/tokens", Some(&order)).await?;
-    let tokens = Some(tokens).filter(|it| it.expires.is_some());
-    tokens.ok_or_else(|| Failure::new("this needs release 0.3.0 or later on all masters"))
+    master.post("/masters/tokens", Some(&order)).await
 }
 
 pub fn print(tokens: &JoinTokens) {

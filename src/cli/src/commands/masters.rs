@@ -220,9 +220,6 @@ async fn tokens(
         json!(TokenOrder { change, ttl_seconds: ttl.map(|it| it.as_secs()) }),
     );
     let answer: JoinTokens = api.post("/masters/tokens", Some(&body)).await?;
-    if ttl.is_some() && answer.expires.is_none() {
-        return Err(Failure::new("tokens that expire need release 0.3.0 or later on all masters"));
-    }
     if format.is_data() {
         format.print(&json!(answer));
         return Ok(());

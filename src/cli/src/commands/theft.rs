@@ -10,7 +10,7 @@ use meros_cli_shared::client::credential::Credential;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::{items, text};
-use meros_sdk::http::{Method, StatusCode, trust_authorities};
+use meros_sdk::http::{Method, trust_authorities};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -39,13 +39,8 @@ pub(super) async fn prepare(master: &Api, stolen_tokens: &[String]) -> Result<()
         return Err(Failure::new("the key of --identity would stop working halfway")
             .hint("use an administrator's token"));
     }
-    match master.get::<ShutOut>(PATH).await {
-        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
-            return Err(Failure::new("the leading master runs a release before 0.4.0")
-                .hint("upgrade the cluster first"));
-        }
-        answer => answer?,
-    };
+    // A refusal has to come before anything is changed.
+    master.get::<ShutOut>(PATH).await?;
     if let Some(name) = token::own_name(master).await?.filter(|it| stolen_tokens.contains(it)) {
         return Err(Failure::new(format!(
             "this command uses the token {name}, which is on the stolen server"

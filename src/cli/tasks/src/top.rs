@@ -70,7 +70,7 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
             .or_default()
             .insert((&task.framework_id, task.executor()), task);
     }
-    // Masters before 0.3.0 have none.
+    // Masters of Mesos have none.
     let all: TaskSamples = master.get("/usage/tasks").await.unwrap_or_default();
     let mut samples = BTreeMap::<_, Vec<&TaskSample>>::new();
     for it in &all.tasks {

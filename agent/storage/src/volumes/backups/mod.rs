@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use meros_agent_containers::containerizer::Privileges;
-use meros_restic::{Found, Order, Policy, Restic, Work};
+use meros_restic::{Found, Order, Restic, Work};
 use meros_runtime::tls::token::Digest;
 use meros_volumes::{Home, Reference};
 use serde_json::{Value, json};
@@ -42,8 +42,6 @@ impl Volumes {
         Ok(match work {
             Work::Save { volume, grant, is_confined, backup, policy } => {
                 let reference = Reference::parse(&volume, [("grant", &*grant)])?;
-                let policy = policy
-                    .unwrap_or_else(|| Policy { keep: backup.keep.clone(), ..Policy::default() });
                 json!(self.save(restic, reference, is_confined, *backup, policy, tasks).await?)
             }
             Work::Check => restic.check().await.map(|()| Value::Null)?,

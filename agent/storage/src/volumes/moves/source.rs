@@ -170,7 +170,6 @@ impl Departure {
             let answer = answer.map_err(|it| Setback::Passing(about(&it)))?;
             match answer.status() {
                 StatusCode::OK => Ok(answer),
-                StatusCode::NOT_FOUND => Err(Setback::Final(about(&"it needs release 0.3.0"))),
                 status => {
                     let text = Limited::new(answer.into_body(), 4 << 10).collect().await;
                     let text = text.map(|it| it.to_bytes()).unwrap_or_default();

@@ -133,9 +133,6 @@ async fn request(
             None => client.join(request).await,
         };
         let reply = reply.map_err(|status| match status.code() {
-            Code::Unimplemented if damaged.is_some() => {
-                Refusal::Permanent("it runs an earlier release".to_owned())
-            }
             Code::FailedPrecondition | Code::InvalidArgument | Code::PermissionDenied => {
                 Refusal::Permanent(status.message().to_owned())
             }

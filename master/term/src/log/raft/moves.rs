@@ -60,6 +60,5 @@ async fn answers<M: StateMachine>(node: &Node<M>, id: MemberId, address: &str) -
     let connector = MasterConnector::new(node.identities().borrow().clone());
     let (_, answer) =
         peer_connection::greet(&connector, address, node.opening(id).ok()?).await.ok()?;
-    // Earlier releases name none.
-    Some(answer.from.map_or_else(|| address.to_owned(), |from| from.address))
+    answer.from.map(|from| from.address)
 }

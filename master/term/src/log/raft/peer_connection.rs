@@ -165,10 +165,8 @@ pub(super) async fn greet(
 /// Why it refused the connection.
 pub(super) fn check_answer(answer: Option<Frame>) -> Result<Opening, String> {
     match answer.and_then(|answer| answer.frame) {
-        Some(frame::Frame::Opening(opening))
-            if versions::greeted(opening.hello.as_ref()).is_ok() =>
-        {
-            Ok(opening)
+        Some(frame::Frame::Opening(opening)) => {
+            versions::greeted(opening.hello.as_ref()).map(|()| opening)
         }
         Some(frame::Frame::Refused(reason)) => Err(reason),
         _ => Err("it speaks another version of the protocol".to_owned()),

@@ -200,3 +200,28 @@ impl Durable for LeaderLog {
         self.node.confirm_leadership(self.term)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use meros_master_core::registry::VERSION;
+    use meros_master_core::registry::ops::ClusterCreated;
+    use meros_proto::ids::ClusterId;
+    use meros_proto::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_cluster_of_any_earlier_version_opens_and_a_later_one_is_refused() {
+        let open = |version| {
+            let id = ClusterId::parse("c").expect("a valid id");
+            let created = ClusterCreated { id, version, created: Timestamp::default() };
+            let state = State::fold(&[created.into()]).expect("it is valid");
+            let snapshot =
+                Snapshot { index: 1, data: Registry::encode(&state), ..Snapshot::default() };
+            Registry::open(&snapshot, VERSION).map(drop)
+        };
+        (1..=VERSION).for_each(|version| assert_eq!(open(version), Ok(()), "{version}"));
+        let refusal = open(VERSION + 1).unwrap_err();
+        assert!(refusal.contains(&format!("knows versions up to {VERSION}")), "{refusal}");
+    }
+}

@@ -24,7 +24,7 @@ use super::node::{MemberInfo, Node};
 use super::peer_connection::{PEER_TIMEOUT, check_answer};
 use crate::store::StoreStateMachine;
 
-/// Takes the place of the group's name. Masters of 0.3.0 answer that they have no such group.
+/// Takes the place of the group's name.
 pub(super) const STORE_COPY: &str = "store-copy";
 /// Chunks that may wait for the stream.
 const CHUNKS_MAX: usize = 4;

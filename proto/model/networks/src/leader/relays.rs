@@ -9,8 +9,7 @@ use super::{HostId, Leader};
 
 #[derive(Debug, Default)]
 pub(super) struct Relays {
-    is_allowed: bool,
-    /// The hosts that relay. It is empty unless that is allowed and the tunnel is encrypted.
+    /// The hosts that relay. It is empty unless the tunnel is encrypted.
     hosts: BTreeMap<HostId, HostPorts>,
     /// Those of them that have a port, or have had one for UDP.
     targets: BTreeSet<HostId>,
@@ -61,13 +60,6 @@ impl Relays {
 }
 
 impl Leader {
-    /// Allow it only when no leader of an earlier release can follow, which would end the relayed connections.
-    pub fn allow_relays(&mut self, is_allowed: bool) {
-        if std::mem::replace(&mut self.relays.is_allowed, is_allowed) != is_allowed {
-            self.review_all_relays();
-        }
-    }
-
     pub(super) fn review_all_relays(&mut self) {
         Vec::from_iter(self.hosts.keys().cloned()).iter().for_each(|id| self.review_relays(id));
     }
@@ -91,7 +83,7 @@ impl Leader {
 
     /// `None` if the host doesn't relay, or has come back under a new id.
     fn relayed_ports(&self, id: &HostId) -> Option<HostPorts> {
-        let host = self.hosts.get(id).filter(|_| self.relays.is_allowed && !self.is_unencrypted)?;
+        let host = self.hosts.get(id).filter(|_| !self.is_unencrypted)?;
         let tunnel = host.tunnel.as_ref().filter(|tunnel| tunnel.relays)?;
         self.by_tunnel.get(&(tunnel.address, tunnel.port)).filter(|latest| *latest == id)?;
         let of_protocol = |is_udp: bool| {

@@ -123,8 +123,6 @@ fn a_host_with_host_ports_is_a_peer_of_all_that_relay() {
     let reports = [relaying(1, &[31_000]), relaying(2, &[]), first(3, "n/3")];
     let streams = reports.map(|report| leader.join(report).unwrap());
     let news = |leader: &mut Leader| streams.each_ref().map(|stream| relayed(leader, stream));
-    assert_eq!(news(&mut leader), ["", "", ""]);
-    leader.allow_relays(true);
     assert_eq!(news(&mut leader), ["2: []", "1: [31000]", ""]);
     for (ports, expected) in [
         (&[31_001, 70_000][..], ["", "1: [31001]", ""]),
@@ -142,7 +140,6 @@ fn a_host_with_host_ports_is_a_peer_of_all_that_relay() {
 #[test]
 fn a_host_stays_a_peer_while_its_udp_port_is_vacant() {
     let mut leader = leader();
-    leader.allow_relays(true);
     let mut with_udp = relaying(1, &[31_000]);
     with_udp.members[0].ports[0].udp = true;
     let [target, client] = [with_udp, relaying(2, &[])].map(|report| leader.join(report).unwrap());
@@ -152,7 +149,7 @@ fn a_host_stays_a_peer_while_its_udp_port_is_vacant() {
     leader.report(&target, report).unwrap();
     let peer = take(&mut leader, &client).peers.remove(0).peer.unwrap();
     assert!(peer.relayed_udp_ports.is_empty());
-    leader.allow_relays(false);
+    leader.set_pools(leader.pools().to_vec(), true);
     assert_eq!(relayed(&mut leader, &client), "1: gone");
 }
 
@@ -162,17 +159,16 @@ fn a_host_expects_relays_only_from_peers_that_were_told_to_relay() {
     let neighbour = Report { members: first(2, "n/1").members, ..relaying(2, &[]) };
     let [target, _] =
         [relaying(1, &[31_000]), neighbour].map(|report| leader.join(report).unwrap());
-    for is_allowed in [false, true, false] {
-        leader.allow_relays(is_allowed);
+    for is_encrypted in [false, true, false] {
+        leader.set_pools(leader.pools().to_vec(), !is_encrypted);
         let peer = take(&mut leader, &target).peers.remove(0).peer.unwrap();
-        assert_eq!(peer.tunnel.unwrap().relays, is_allowed);
+        assert_eq!(peer.tunnel.unwrap().relays, is_encrypted);
     }
 }
 
 #[test]
 fn a_relaying_host_is_forgotten_when_it_gets_a_new_id_or_is_removed() {
     let mut leader = leader();
-    leader.allow_relays(true);
     let [target, old] =
         [relaying(1, &[31_000]), relaying(2, &[])].map(|report| leader.join(report).unwrap());
     assert_eq!(relayed(&mut leader, &target), "2: []");

@@ -2,7 +2,7 @@
 //!
 //! The object isn't stored: each master derives it from its registry.
 
-use meros_proto::cluster_version::{ClusterVersion, Gate};
+use meros_proto::cluster_version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -36,7 +36,7 @@ impl Spec for VersionOfCluster {
 impl VersionOfCluster {
     /// The object of a cluster with this version. Its status names what is `waiting` for a later one.
     pub fn object(version: ClusterVersion) -> Object {
-        let waiting = Vec::from_iter(version.closed_gates().map(Gate::description));
+        let waiting = Vec::from_iter(version.waiting());
         Object {
             key: Self::key(),
             spec: json!(Self { version: version.0 }),
@@ -52,7 +52,7 @@ impl VersionOfCluster {
 }
 
 impl Table {
-    /// The cluster's version. Masters of release 0.3.0 and earlier name none, so it opens no gate there.
+    /// The cluster's version. Until the masters have named it, it is the default, which opens no gate.
     pub fn cluster_version(&self) -> ClusterVersion {
         let spec = self.spec::<VersionOfCluster>("", NAME);
         spec.map(|it| ClusterVersion(it.version)).unwrap_or_default()

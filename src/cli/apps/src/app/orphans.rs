@@ -14,7 +14,7 @@ use meros_cli_shared::output::numbers::number;
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::{items, text};
-use meros_sdk::http::{Method, StatusCode};
+use meros_sdk::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
@@ -160,11 +160,7 @@ async fn all(cluster: &Cluster) -> Result<Vec<Orphan>, Failure> {
     );
     let mut orphans = Vec::new();
     for some in ids.chunks(ASKED_AT_ONCE) {
-        let answer = marathon.get::<Orphans>(&format!("/v2/orphans?{}", some.join("&"))).await;
-        let answer = answer.map_err(|failure| match failure.has_status(StatusCode::NOT_FOUND) {
-            true => failure.hint("this needs a Marathon of Meros 0.3.0 or later"),
-            false => failure,
-        })?;
+        let answer: Orphans = marathon.get(&format!("/v2/orphans?{}", some.join("&"))).await?;
         orphans.extend(
             answer
                 .orphans

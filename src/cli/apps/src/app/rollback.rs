@@ -10,9 +10,8 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
-use meros_draft::json::{items, text};
-use meros_sdk::http::{Method, StatusCode};
-use serde_json::{Value, json};
+use meros_sdk::http::Method;
+use serde_json::json;
 
 use super::change::{Change, ChangeRequest};
 use super::{apply, versions};
@@ -42,7 +41,7 @@ impl Flags {
 }
 
 pub(super) async fn history(marathon: &Api, id: &str, format: Format) -> Result<(), Failure> {
-    let history: Revisions = marathon.get(&path_in("revisions", id)).await.map_err(too_old)?;
+    let history: Revisions = marathon.get(&path_in("revisions", id)).await?;
     if format.is_data() {
         format.print(&json!(history.revisions));
         return Ok(());
@@ -76,22 +75,9 @@ pub(super) async fn run(
     let path = |to: Option<String>| {
         path_in("rollbacks", &id) + &to.map_or(String::new(), |to| format!("?to={to}"))
     };
-    let preview: Rollback =
-        match marathon.get(&path(to.clone())).await {
-            Ok(preview) => preview,
-            Err(failure) => {
-                return match marathon.get::<Value>(&path_in("revisions", &id)).await {
-                    Err(other)
-                        if other.has_status(StatusCode::NOT_FOUND) && to.is_none() && !dry_run =>
-                    {
-                        to_previous_version(&marathon, &id, change).await
-                    }
-                    Err(other) => Err(too_old(other)),
-                    Ok(_) => Err(failure
-                        .hint(format!("`meros app history {id}` lists the revisions for --to"))),
-                };
-            }
-        };
+    let preview: Rollback = marathon.get(&path(to)).await.map_err(|failure| {
+        failure.hint(format!("`meros app history {id}` lists the revisions for --to"))
+    })?;
     if !change.format.is_data() {
         outln!("{id} goes back to revision {} ({})", preview.revision, preview.state);
         apply::print(&[previews::Change::new(&id, "update", Some(preview.diff.clone()))], dry_run);
@@ -125,38 +111,6 @@ fn summary(diff: &str) -> String {
         (added, _) if !added.is_empty() => added,
         (_, removed) if !removed.is_empty() => format!("without {removed}"),
         _ => "restart".to_owned(),
-    }
-}
-
-fn too_old(failure: Failure) -> Failure {
-    match failure.has_status(StatusCode::NOT_FOUND) {
-        true => Failure::new("this Marathon keeps no revisions: that needs release 0.3.0"),
-        false => failure,
-    }
-}
-
-/// For a Marathon without revisions: undoes the app's deployment, or else its last change.
-async fn to_previous_version(marathon: &Api, id: &str, change: Change) -> Result<(), Failure> {
-    errln!(
-        "warning: this Marathon keeps no revisions, so the last change is undone, also if it only scaled"
-    );
-    let request = ChangeRequest::for_app(Method::PUT, id, None);
-    let versions: Value = marathon.get(&format!("{}/versions", request.path)).await?;
-    let mut versions: Vec<&str> = items(&versions["versions"]).map(text).collect();
-    versions.sort_unstable();
-    let [.., previous, _] = versions[..] else {
-        return Err(Failure::new(format!("{id} has no earlier version")));
-    };
-    let deployments: Value = marathon.get("/v2/deployments").await?;
-    match items(&deployments).find(|one| one["affectedApps"] == json!(request.apps)) {
-        Some(own) => {
-            let path = format!("/v2/deployments/{}", text(&own["id"]));
-            // With force it would only be stopped.
-            change.unforced().make(ChangeRequest { method: Method::DELETE, path, ..request }).await
-        }
-        None => {
-            change.make(ChangeRequest { body: Some(json!({"version": previous})), ..request }).await
-        }
     }
 }
 

@@ -115,7 +115,7 @@ impl Evacuation {
     pub async fn cancel(cluster: &Cluster, agent: &str) -> Result<bool, Failure> {
         let volumes = |namespace| Objects::new(&cluster.master, Volume::KIND, namespace);
         let mut has_cancelled = false;
-        // Earlier masters have no volumes.
+        // Masters of Mesos have no volumes.
         for volume in volumes(None).all().await.unwrap_or_default() {
             let waiting =
                 volume.volume_status().moving.filter(|it| it.waits_for_tasks && !it.stops_tasks);

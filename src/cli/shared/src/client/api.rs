@@ -485,8 +485,8 @@ impl Api {
             _ if code == Some(ErrorCode::HasOutsideMembers) => {
                 Err(self.rejected(&answer).hint("take them away first, with `meros auth set-group` or `meros token remove`"))
             }
-            StatusCode::NOT_FOUND if request.path.starts_with("/objects/") && predates_objects(&answer) => {
-                let what = "this needs masters of Meros 0.3.0 or later".to_owned();
+            StatusCode::NOT_FOUND if request.path.starts_with("/objects/") && lacks_objects(&answer) => {
+                let what = "this needs masters of Meros".to_owned();
                 Err(Failure::from_answer(answer.status, what, &Value::Null))
             }
             _ => Err(self.rejected(&answer)),
@@ -573,8 +573,8 @@ impl fmt::Display for Role {
     }
 }
 
-/// Later masters answer each path below `/objects/` with what is missing.
-fn predates_objects(answer: &Response) -> bool {
+/// Unlike those of Mesos, our masters answer each path below `/objects/` with what is missing.
+fn lacks_objects(answer: &Response) -> bool {
     answer.body.is_empty() || answer.body.starts_with(b"There is nothing at")
 }
 

@@ -1,6 +1,6 @@
 //! Decides whether Marathon and the batch framework are reached through the masters.
 //!
-//! That is tried only for a role whose address the user has left out. Older masters don't forward, and then
+//! That is tried only for a role whose address the user has left out. Masters of Mesos don't forward, and then
 //! the default address is used, as before.
 
 use std::sync::Mutex;

@@ -53,13 +53,8 @@ impl Session {
             String::from_iter(query)
         );
         let accept = [("Accept", "application/x-protobuf")];
-        match self.agent.stream(Method::POST, &path, &accept, String::new()).await {
-            Err(failure) if failure.to_string().contains("There is no /sessions/") => {
-                Err(Failure::new("the agent is too old for this command")
-                    .hint("upgrade it to 0.3.0, or use `meros exec`"))
-            }
-            opened => opened.map(|stream| Transfer(Records::new(stream))),
-        }
+        let stream = self.agent.stream(Method::POST, &path, &accept, String::new()).await?;
+        Ok(Transfer(Records::new(stream)))
     }
 
     /// Returns when the agent has room for more, so a slow reader slows the sender. No data ends the input.

@@ -41,7 +41,6 @@ impl AppState {
         let is_wanted = |it: &&Value| ids.contains(text(&it["id"]));
         let mut states: Vec<_> = items(&apps["apps"]).filter(is_wanted).map(state).collect();
         if states.len() < ids.len() {
-            // Older releases have no pods.
             let pods: Value = match marathon.get("/v2/pods/::status").await {
                 Err(failure) if is_outage(&failure) => return Err(failure),
                 pods => pods.unwrap_or_default(),
@@ -107,7 +106,7 @@ impl AppState {
     /// Whether exactly the requested tasks exist and serve, so that a deployment has nothing left to do.
     pub fn is_settled(&self) -> bool {
         let is_global = self.app["labels"][GLOBAL] == "true";
-        // Earlier releases don't tell a pod's old instances from new ones.
+        // A pod that was removed meanwhile has no such field.
         self.app["versionInfo"].is_object()
             && self.is_as_requested()
             && self.reasons().is_empty()
@@ -239,7 +238,7 @@ pub fn giving_up(app: &Value) -> Option<[String; 2]> {
 pub(crate) async fn pod_as_app(marathon: &Api, pod: &Value) -> Result<Value, Failure> {
     let spec = &pod["spec"];
     let status = Status::of(marathon, text(&spec["id"])).await?;
-    // Earlier releases don't say when the configuration was changed.
+    // The status is empty if the pod was removed meanwhile.
     let is_complete = status.restarts.is_some();
     let task = |instance: &Value| {
         let containers = || items(&instance["containers"]);

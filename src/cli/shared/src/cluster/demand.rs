@@ -9,7 +9,7 @@ use crate::output::numbers::elapsed;
 use crate::output::table::Table;
 use crate::output::terminal::escape;
 
-/// All are empty with masters of earlier releases.
+/// All are empty with masters of Mesos.
 #[derive(Default)]
 pub struct Demands(pub Explanation);
 

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 /// The default names of the built-in frameworks.
 pub const MARATHON: &str = "marathon";
 pub const BATCH: &str = "batch";
-/// Masters before 0.3.0 include the tasks anyway.
+/// Masters of Mesos include the tasks anyway.
 pub const WITHOUT_TASKS: &str = "/frameworks?tasks=false";
 
 /// The master's answer to `/frameworks`.

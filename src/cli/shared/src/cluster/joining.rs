@@ -41,7 +41,7 @@ fn needs_master() -> bool {
     matches!(Credential::chosen(), Some(Credential::Token(_) | Credential::Key(_)))
 }
 
-/// A master of 0.2.0 has no such path.
+/// A master of Mesos has no such path.
 async fn has_pool(master: &str) -> Result<bool, Failure> {
     match Api::master(master).get::<Networks>(SUMMARY).await {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(false),

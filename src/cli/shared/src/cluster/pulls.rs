@@ -1,6 +1,6 @@
 //! Follows the pulls of images at the agents that a command waits for.
 //!
-//! This is only for show: an agent that can't be reached, or is of an earlier release, has no lines.
+//! This is only for show: an agent that can't be reached has no lines.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

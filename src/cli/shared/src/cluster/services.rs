@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 5;
 /// Agents report each second.
 const REPORT_WAIT: Duration = Duration::from_secs(3);
 
-/// The master's answer to `/services`. Earlier releases have no reports of agents in it.
+/// The master's answer to `/services`.
 pub struct Services(pub services::Services);
 
 impl Services {
@@ -23,7 +23,7 @@ impl Services {
         master.get("/services").await.map(Self)
     }
 
-    /// Those that lead to an app or pod. Masters of earlier releases list all.
+    /// Those that lead to an app or pod.
     pub async fn of_app(master: &Api, app: &str) -> Result<Self, Failure> {
         master.get(&format!("/services?task_prefix={}.instance-", in_task_id(app))).await.map(Self)
     }

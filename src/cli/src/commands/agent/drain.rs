@@ -171,7 +171,7 @@ async fn start(master: &Api, agent: &str, flags: &Flags, is_gone: bool) -> Resul
 async fn post(master: &Api, path: &str, body: &Value) -> Result<Value, Failure> {
     master.call(Method::POST, path, Some(body)).await.map_err(|failure| {
         match failure.has_status(StatusCode::NOT_FOUND) {
-            true => failure.hint("--deadline and --cancel need masters of Meros 0.3.0 or later"),
+            true => failure.hint("--deadline and --cancel need masters of Meros"),
             false => failure,
         }
     })
@@ -275,7 +275,7 @@ async fn follow(master: &Api, id: &str, is_gone_then: bool) -> Result<(), Failur
             outln!("{now}");
             said = now;
         }
-        // Mesos and earlier releases don't say.
+        // Mesos doesn't say.
         if let Ok(answer) = master.get::<Drains>(&format!("/agents/drains?agent_id={id}")).await {
             waits.news(answer).iter().for_each(|line| outln!("{}", escape(line)));
         }

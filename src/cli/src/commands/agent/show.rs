@@ -63,7 +63,7 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
     let named = meros_cli_objects::volume::on_agent(&master, &agent.id).await;
     facts::print(named.into_iter().map(|it| ("volume", it)));
     if state == State::Draining {
-        // Mesos and earlier releases don't say.
+        // Mesos doesn't say.
         let path = format!("/agents/drains?agent_id={}", agent.id);
         let waits = Waits::default().news(master.get(&path).await.unwrap_or_default());
         facts::print(waits.iter().map(|line| ("draining", line.trim_start().to_owned())));

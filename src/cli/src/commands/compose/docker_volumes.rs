@@ -160,9 +160,6 @@ async fn ask(agent: &Agent, names: &BTreeSet<String>) -> Result<Vec<(String, Str
     for name in names {
         let answer: DockerVolume =
             match tokio::time::timeout(ANSWER_WAIT_MAX, api.get(&path(name))).await {
-                Ok(Err(failure)) if failure.has_status(StatusCode::NOT_FOUND) => {
-                    return Err(Failure::new("it is older than release 0.3.0"));
-                }
                 Ok(answer) => answer?,
                 Err(_) => return Err(Failure::new("it doesn't answer")),
             };

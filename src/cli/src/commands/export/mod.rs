@@ -86,7 +86,7 @@ pub(crate) async fn run(Flags { kinds: wanted, cluster, batch }: Flags) -> Resul
 async fn objects(master: &str, kind: Kind, only: Option<&str>) -> Result<Vec<Value>, Failure> {
     let mut documents = Vec::new();
     let all = match Objects::new(master, kind, only.map(str::to_owned)).all().await {
-        // The masters are of a release before this kind.
+        // Masters of Mesos have no objects.
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Vec::new(),
         all => all?,
     };

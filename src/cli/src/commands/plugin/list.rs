@@ -65,7 +65,7 @@ pub(super) async fn run(Flags { listing, batch }: Flags) -> Result<(), Failure> 
                 host: name.clone(),
                 health,
             })),
-            // Earlier releases have no plugins.
+            // Mesos has no such route.
             Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {}
             // A cluster need not have these frameworks.
             Err(failure) if name.is_empty() => errln!("warning: {role}: {}", failure.what()),

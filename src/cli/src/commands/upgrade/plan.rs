@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use meros_api::upgrades::{CURRENT, DOWN, Installation, Program};
 use meros_cli_shared::failure::Failure;
-use meros_proto::versions::MEROS_VERSION;
+use meros_proto::versions::{MEROS_VERSION, numbers_of};
 
 use super::hosts::{Host, ManualHost};
 
@@ -62,7 +62,7 @@ pub(super) fn left_behind(hosts: &[Host]) -> impl Iterator<Item = &Host> {
 }
 
 /// Masters come first and the leader last of them, then agents, frameworks and gateways. Going back is the reverse,
-/// but the agents of servers stay last, because one of release 0.3.0 takes no order for its master.
+/// but the agents of servers stay last, because they restart their masters.
 pub(super) fn steps<'a>(hosts: &'a [Host], release: &str, has_package: bool) -> Vec<Step<'a>> {
     let goes_back = hosts.iter().any(|it| numbers_of(&it.release) > numbers_of(release));
     let mut steps = Vec::new();
@@ -102,17 +102,12 @@ pub(super) fn is_done(installation: &Installation, role: &str, has_package: bool
 pub(super) fn instructions(mut hosts: Vec<&ManualHost>, package: Option<&str>) -> Failure {
     hosts.sort_by_key(|host| host.master.as_ref().map_or(2, |it| u8::from(it.leads())));
     let line = |host: &&ManualHost| {
-        let has_command = host.releases.iter().all(|it| numbers_of(it) >= vec![0, 4]);
         let command = match package.map(quoted) {
             _ if host.is_set_up_by_hand => {
                 "it was set up by hand: install the release, and restart its roles".to_owned()
             }
             None => "sudo meros upgrade-host".to_owned(),
-            Some(file) if has_command => format!("sudo meros upgrade-host --package {file}"),
-            Some(file) if package.is_some_and(|it| it.ends_with(".deb")) => {
-                format!("sudo dpkg --install {file} && sudo meros upgrade-host")
-            }
-            Some(file) => format!("sudo {file} upgrade-host --package {file}"),
+            Some(file) => format!("sudo meros upgrade-host --package {file}"),
         };
         let releases = Vec::from_iter(host.releases.iter().map(String::as_str)).join(", ");
         format!("\n  {} ({releases}): {command}", host.name)
@@ -139,10 +134,6 @@ fn quoted(name: &str) -> String {
         true => format!("./{name}"),
         false => format!("'./{}'", name.replace('\'', r"'\''")),
     }
-}
-
-fn numbers_of(release: &str) -> Vec<u64> {
-    release.split(['.', '-', '+']).map_while(|it| it.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use meros_cli_shared::cluster::agents::{Agent, Agents};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::print::with_progress;
 use meros_cli_shared::output::terminal::escape;
+use meros_proto::versions;
 use meros_runtime::clock::Clock;
 use meros_runtime::whole_file;
 use meros_sdk::http::{Method, StatusCode};
@@ -47,6 +48,10 @@ pub(super) async fn run(master: &Api, flags: &Flags) -> Result<bool, Failure> {
     let package = flags.package.as_deref().map(PackageFile::read).transpose()?;
     let package = package.as_ref();
     let Hosts { mut hosts, manual, absent } = read_hosts(master, flags).await?;
+    for host in &manual {
+        let checked = host.releases.iter().try_for_each(|release| versions::check_release(release));
+        checked.map_err(|why| Failure::new(why).about(&host.name))?;
+    }
     if let Some(package) = package {
         errln!(
             "checking {}, which has the SHA-256 digest {}",
@@ -198,7 +203,7 @@ impl Rollout<'_> {
                 until(patience, async || self.require_whole().await).await?;
             }
             // Another command may have taken this step.
-            if self.is_done(step, self.outcome(agent).await?.as_ref()).await {
+            if self.is_done(step, &self.outcome(agent).await?) {
                 return Ok(());
             }
             let ordered = match agent.api().call(Method::POST, &path, None).await {
@@ -206,7 +211,7 @@ impl Rollout<'_> {
                 ordered => ordered,
             };
             let outcome = self.outcome(agent).await?;
-            let mut roles = outcome.iter().flat_map(|it| &it.roles);
+            let mut roles = outcome.roles.iter();
             let failure = roles
                 .find(|it| it.role == step.role)
                 .and_then(|it| it.failure.as_ref())
@@ -217,7 +222,7 @@ impl Rollout<'_> {
                     return Err(failure);
                 }
                 (Ok(_), Some(failure)) => return Err(failure),
-                _ if self.is_done(step, outcome.as_ref()).await => return Ok(()),
+                _ if self.is_done(step, &outcome) => return Ok(()),
                 (Ok(_), None) => {
                     return Err(Failure::new(
                         "the role has ended, or its program was replaced again",
@@ -229,22 +234,20 @@ impl Rollout<'_> {
         }
     }
 
-    /// Waits until the host's step has ended. `None`: its agent has gone back to a release that takes no orders.
-    async fn outcome(&self, agent: &Agent) -> Result<Option<Installation>, Failure> {
+    /// Waits until the host's step has ended.
+    async fn outcome(&self, agent: &Agent) -> Result<Installation, Failure> {
         let has_ended = async || match hosts::installation_of(agent).await? {
             Some(installation) if installation.busy => {
                 Err(Failure::new("the host is still at work"))
             }
-            installation => Ok(installation),
+            Some(installation) => Ok(installation),
+            None => Err(Failure::new("its agent takes no orders")),
         };
         // The host waits for the masters twice, for the role, and for the role with its previous program.
         until(self.flags.timeout.saturating_mul(4).saturating_add(STEP_MARGIN), has_ended).await
     }
 
-    async fn is_done(&self, step: &Step<'_>, installation: Option<&Installation>) -> bool {
-        let Some(installation) = installation else {
-            return hosts::release_of(&step.host.agent.api()).await == self.release;
-        };
+    fn is_done(&self, step: &Step<'_>, installation: &Installation) -> bool {
         let has_own = |own: &PackageFile| {
             installation.package.as_ref().is_some_and(|it| it.sha256 == own.sha256)
         };

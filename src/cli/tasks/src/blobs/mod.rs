@@ -41,9 +41,7 @@ impl Blobs {
     pub async fn open(master: &str, namespace: &str) -> Result<Self, Failure> {
         let probe = Api::master(master).stream(Method::GET, "/v2/", &[], "").await;
         probe.map_err(|failure| match failure.has_status(StatusCode::NOT_FOUND) {
-            true => Failure::new(
-                "images, builds and the files of jobs need masters of Meros 0.4.0 or later",
-            ),
+            true => Failure::new("images, builds and the files of jobs need masters of Meros"),
             false => failure,
         })?;
         Ok(Self { master: Api::master(master).without_timeout(), namespace: namespace.to_owned() })

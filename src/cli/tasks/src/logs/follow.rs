@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use super::output::{Output, print_all};
 use super::source::{AgentClients, Source, TaskKey};
 
-/// For an agent that doesn't report writes, as those of 0.2.0 and of Mesos, or has no sandbox yet.
+/// For an agent that doesn't report writes, as those of Mesos, or has no sandbox yet.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Between two reads, so that a task that writes all the time doesn't keep its agent busy.
 const READ_PAUSE: Duration = Duration::from_millis(50);

@@ -10,7 +10,7 @@ use meros_sdk::http::Method;
 
 use super::sandbox_file::SandboxFile;
 
-/// After a wait that brought nothing. Mesos, and masters before 0.3.0, don't wait at all.
+/// After a wait that brought nothing. Mesos doesn't wait at all.
 const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]

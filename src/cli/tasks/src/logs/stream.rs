@@ -106,7 +106,7 @@ impl Stream {
             }
             self.times = None;
             if is_last {
-                // The task has emptied it, or an agent of 0.2.0 has rotated it.
+                // The task has emptied it.
                 self.offset = 0;
             } else {
                 // The end of what was read may have stayed in the newest file.

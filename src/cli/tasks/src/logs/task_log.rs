@@ -1,6 +1,6 @@
 //! The lines of a task's two streams, in the order of their recorded times.
 //!
-//! Without times, as from an agent of 0.2.0, standard output comes first.
+//! Without times, as for a task that release 0.2.0 has started, standard output comes first.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{ChangeRequest, Edit, Flags, Found, Kind};
 
-/// The route that takes pods beside apps. Earlier releases don't have it.
+/// The route that takes pods beside apps.
 pub(super) const WITH_PODS: &str = "/v2/members";
 
 /// # Errors
