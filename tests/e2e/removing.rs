@@ -179,8 +179,8 @@ async fn a_short_name_changes_nothing_at_a_terminal_without_consent() {
         "app scale web 0,app update web -e A=1,app restart web,app rebalance web,app rollback web,\
          app remove web,exec web touch {touched},deployments stop stu,deployments rollback stu,\
          deployments resume stu,job run rep,job suspend rep,job resume rep,job stop rep,job retry rep,\
-         job remove rep,drain {agent},reactivate {agent},agents label {agent} a=b,\
-         reserve {agent} --role r --resources cpus:0.1,master transfer 127."
+         job remove rep,agent drain {agent},agent reactivate {agent},agents label {agent} a=b,\
+         agent reserve {agent} --role r --resources cpus:0.1,master transfer 127."
     );
     for line in lines.split(',') {
         check(&typing(&dev, "n", line).await, 1, &[" means ", "[y/N]", "nothing was"]);
