@@ -1,6 +1,5 @@
 //! `/networks` and `/networks/why`.
 
-use std::net::SocketAddrV4;
 
 use serde::{Deserialize, Serialize};
 
@@ -111,15 +110,8 @@ impl Host {
     /// What its agent has reported, each with the addresses of the other hosts' tunnels that it is about.
     pub fn problems_with_tunnels(&self) -> impl Iterator<Item = (&str, Vec<&str>)> {
         self.problems.iter().enumerate().map(|(at, problem)| {
-            let tunnels = match self.problem_tunnels.get(at) {
-                Some(listed) => listed.iter().map(String::as_str).collect(),
-                // Releases before 0.4.0 name them only in the sentence.
-                None => {
-                    let words = problem.split(' ').map(|it| it.trim_end_matches([',', '.', ':']));
-                    words.filter(|it| it.parse::<SocketAddrV4>().is_ok()).collect()
-                }
-            };
-            (problem.as_str(), tunnels)
+            let tunnels = self.problem_tunnels.get(at).into_iter().flatten();
+            (problem.as_str(), tunnels.map(String::as_str).collect())
         })
     }
 

@@ -113,27 +113,24 @@ mod tests {
 
     #[test]
     fn a_dead_host_is_no_problem_of_the_other_hosts_networks() {
-        let host = |agent: &str, number: u8, named: &str| Host {
+        let host = |agent: &str, number: u8, tunnels: &[&str]| Host {
             agent: agent.to_owned(),
             address: Some(format!("10.0.0.{number}:51871")),
             connected: true,
-            problems: vec![format!("The tunnel gets no answer from {named}. The host is down.")],
+            problems: vec!["The tunnel gets no answer.".to_owned()],
+            problem_tunnels: vec![tunnels.iter().map(ToString::to_string).collect()],
             ..Host::default()
         };
         let hosts = vec![
-            host("dead", 1, "10.0.0.2:51871"),
-            host("blocked", 2, "10.0.0.1:51871, 10.0.0.3:51871"),
-            host("older", 3, "10.0.0.1:51871"),
-            Host {
-                problem_tunnels: vec![vec!["10.0.0.1:51871".to_owned()]],
-                ..host("fine", 4, "one host")
-            },
-            Host { problem_tunnels: vec![Vec::new()], ..host("leaking", 5, "10.0.0.1:51871") },
+            host("dead", 1, &["10.0.0.2:51871"]),
+            host("blocked", 2, &["10.0.0.1:51871", "10.0.0.3:51871"]),
+            host("fine", 3, &["10.0.0.1:51871"]),
+            host("leaking", 4, &[]),
         ];
         let networks = Networks { hosts, ..Networks::default() };
         for (state, expected) in [
             ("silent", &["blocked", "leaking"][..]),
-            ("active", &["dead", "blocked", "older", "fine", "leaking"]),
+            ("active", &["dead", "blocked", "fine", "leaking"]),
         ] {
             let state_of = |id| if id == "dead" { state } else { "active" };
             let ids = networks.hosts.iter().map(|it| &*it.agent);
