@@ -2,11 +2,12 @@
 
 use http::header::{CACHE_CONTROL, COOKIE, SET_COOKIE};
 use http::{HeaderMap, HeaderValue};
+use ring::digest::{SHA256, digest};
 
 use crate::headers;
 
 /// marathon-lb's name.
-const STICKY: &str = "mesosphere_server_id";
+pub(crate) const STICKY: &str = "mesosphere_server_id";
 /// The pass of a login.
 pub(crate) const PASS: &str = "meros-login";
 /// Ties a login in progress to its browser. Tabs that open at once would overwrite one cookie, so each name has an ending.
@@ -54,13 +55,22 @@ pub(crate) fn setting(name: &str, value: &str, seconds: u32, is_https: bool) -> 
     cookie.try_into().unwrap_or(HeaderValue::from_static(""))
 }
 
-/// Removes the cookie of a sticky rule from a request. Returns the instance that it names.
-pub(crate) fn take_sticky(headers: &mut HeaderMap) -> Option<u64> {
-    u64::from_str_radix(&take_where(headers, |name| name == STICKY).first()?.1, 16).ok()
+/// The name of the sticky cookie of a route that has only some paths of its domain. Other apps there have other names.
+pub(crate) fn sticky_name(route: &str) -> String {
+    let mark = digest(&SHA256, route.as_bytes());
+    mark.as_ref()[..4].iter().fold(format!("{STICKY}_"), |name, byte| format!("{name}{byte:02x}"))
 }
 
-pub(crate) fn add_sticky(headers: &mut HeaderMap, instance: u64) {
-    let cookie = format!("{STICKY}={instance:016x}; path=/; HttpOnly");
+/// Removes the cookies of all sticky rules from a request. Returns the instance that the cookie `name` has.
+pub(crate) fn take_sticky(headers: &mut HeaderMap, name: &str) -> Option<u64> {
+    let all = take_where(headers, |name| name.starts_with(STICKY));
+    // Release 0.4.0 has set the plain name for all routes.
+    let named = |wanted: &str| all.iter().find(|(name, _)| name == wanted);
+    u64::from_str_radix(&named(name).or_else(|| named(STICKY))?.1, 16).ok()
+}
+
+pub(crate) fn add_sticky(headers: &mut HeaderMap, name: &str, instance: u64) {
+    let cookie = format!("{name}={instance:016x}; path=/; HttpOnly");
     headers.append(SET_COOKIE, cookie.parse().expect("it is printable"));
     // A shared cache would send all its clients to one instance.
     headers.append(CACHE_CONTROL, HeaderValue::from_static("private"));

@@ -32,6 +32,8 @@ const GRPC_SERVER_ERRORS: [&str; 4] = ["2", "13", "14", "15"];
 
 pub(crate) struct Forward {
     pub(crate) rule: Arc<Rule>,
+    /// The name of the cookie, if the rule is sticky.
+    pub(crate) cookie: Option<String>,
     /// From the cookie.
     pub(crate) instance: Option<u64>,
     pub(crate) is_websocket: bool,

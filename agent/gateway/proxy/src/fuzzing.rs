@@ -32,7 +32,7 @@ impl Router {
         peer.rewrite(head, &host, origin).ok()?;
         found.rule.strip_prefix(&mut head.uri).ok()?;
         OwnCookies::take(&mut head.headers);
-        cookies::take_sticky(&mut head.headers);
+        cookies::take_sticky(&mut head.headers, cookies::STICKY);
         let prefix = &found.rule.spec.location_prefix;
         headers::prefix_location(&mut head.headers, prefix, &host, |_| false);
         found.is_allowed.then(|| found.rule.route.key.clone())

@@ -174,6 +174,33 @@ async fn a_cookie_keeps_a_client_at_its_instance_while_that_exists() {
 }
 
 #[tokio::test]
+async fn two_apps_under_one_domain_have_a_cookie_each() {
+    let api = route_with("api", |rule| {
+        (rule.domains, rule.paths, rule.sticky) =
+            (vec!["shop.test".into()], vec!["/api".into()], true);
+    });
+    let instances = vec![echo("shop", "a"), echo("shop", "b"), echo("api", "c"), echo("api", "d")];
+    let (site, _) =
+        Site::with("", vec![route_with("shop", |rule| rule.sticky = true), api], instances).await;
+    let ask = async |path: &str, cookies: &str| {
+        site.ask(&format!("GET {path} HTTP/1.1\r\nHost: shop.test\r\nCookie: {cookies}\r\n\r\n"))
+            .await
+    };
+    let (mut jar, mut chosen) = (std::collections::BTreeMap::new(), Vec::new());
+    for path in ["/", "/api"].repeat(5) {
+        let cookies =
+            String::from_iter(jar.iter().map(|(name, value)| format!("; {name}={value}")));
+        let reply = ask(path, &format!("own=1{cookies}")).await;
+        let cookie =
+            reply.header("set-cookie").split(';').next().and_then(|pair| pair.split_once('='));
+        jar.extend(cookie.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(reply.header("got-cookie"), "own=1");
+        chosen.push(reply.source());
+    }
+    assert_eq!((jar.len(), &chosen), (2, &chosen[..2].repeat(5)));
+}
+
+#[tokio::test]
 async fn requests_wait_until_the_app_listens() {
     let (site, _) = Site::with("--max-waiting-requests=2", on_demand(), vec![]).await;
     let waiting = async |count| {

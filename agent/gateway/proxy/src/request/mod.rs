@@ -210,10 +210,22 @@ fn prepare(
             prefix.as_bytes(),
         );
     }
-    let instance = if rule.spec.sticky { cookies::take_sticky(&mut headers) } else { None };
+    let cookie = rule.spec.sticky.then(|| sticky_cookie(exchange, host, &rule));
+    let instance = cookie.as_ref().and_then(|name| cookies::take_sticky(&mut headers, name));
     let kind = Outgoing::kind_for(body.as_ref(), is_websocket, rule.spec.http2 || exchange.is_grpc);
     let outgoing = Outgoing { method: take(&mut head.method), uri, headers, body, kind };
-    Ok(Forward { rule, instance, is_websocket, outgoing })
+    Ok(Forward { rule, cookie, instance, is_websocket, outgoing })
+}
+
+/// The name of the cookie of a sticky rule. The route that has the root of a domain uses marathon-lb's.
+fn sticky_cookie(exchange: &Exchange, host: &HeaderValue, rule: &Rule) -> String {
+    let table = exchange.client.worker.shared.routing.table();
+    let domain = headers::domain_of(host.as_bytes()).unwrap_or_default();
+    let root = table.domains.find(&domain, "/", exchange.origin.ip);
+    match root.is_some_and(|root| root.rule.route.key == rule.route.key) {
+        true => cookies::STICKY.to_owned(),
+        false => cookies::sticky_name(&rule.route.key),
+    }
 }
 
 fn adapt(
@@ -245,10 +257,10 @@ fn adapt(
         };
         headers::prefix_location(headers, &rule.location_prefix, host, is_public);
     }
-    if rule.sticky
+    if let Some(name) = &request.cookie
         && let Some(instance) = exchange.instance().filter(|it| Some(*it) != request.instance)
     {
-        cookies::add_sticky(headers, instance);
+        cookies::add_sticky(headers, name, instance);
     }
     Ok(())
 }

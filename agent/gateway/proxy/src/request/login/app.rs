@@ -45,8 +45,13 @@ pub(super) async fn ask(
         Outgoing::kind_for(None, false, false),
     );
     let outgoing = Outgoing { method: Method::GET, uri, headers, body: None, kind };
-    let question =
-        Forward { rule: Arc::clone(asked), instance: None, is_websocket: false, outgoing };
+    let question = Forward {
+        rule: Arc::clone(asked),
+        cookie: None,
+        instance: None,
+        is_websocket: false,
+        outgoing,
+    };
     let answer = timeout(ANSWER_TIMEOUT, fetch(exchange.beside(asked), &question)).await;
     let mut answer = answer.ok().flatten().ok_or(Refusal::LoginUnavailable)?;
     if !answer.status().is_success() {
