@@ -14,6 +14,7 @@ mod target;
 pub(crate) mod certificates;
 mod files;
 pub(crate) mod guard;
+mod md5_crypt;
 mod open_requests;
 pub(crate) mod passwords;
 pub(crate) mod path;

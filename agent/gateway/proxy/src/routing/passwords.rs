@@ -4,11 +4,14 @@ use std::collections::HashSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use ring::digest::{SHA256, digest};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use sha_crypt::{PasswordVerifier as _, ShaCrypt};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::md5_crypt;
 use crate::refusal::Refusal;
 use crate::sync::lock;
 
@@ -73,8 +76,32 @@ pub(crate) fn split(line: &[u8]) -> (&[u8], &[u8]) {
 
 /// Blocks.
 fn verify(password: &[u8], hash: &str) -> bool {
-    match hash.starts_with("$2") {
-        true => bcrypt::verify(password, hash).unwrap_or(false),
-        false => ShaCrypt::default().verify_password(password, hash).is_ok(),
+    if let Some(wanted) = hash.strip_prefix("{SHA}") {
+        return BASE64_STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, password)) == wanted;
+    }
+    match hash.split('$').nth(1) {
+        Some("1" | "apr1") => md5_crypt::verify(password, hash),
+        Some("5" | "6") => ShaCrypt::default().verify_password(password, hash).is_ok(),
+        _ => bcrypt::verify(password, hash).unwrap_or(false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_older_hashes_of_htpasswd_admit_only_their_password() {
+        // OpenSSL has made them.
+        for (password, hash) in [
+            ("sesame", "$apr1$Xy7.ab/Q$YK57F4Oq/9C9G7DikWMzu/"),
+            ("a password with more than 16 bytes ä", "$1$salt$rOJZFEIHPrGKtB5zhcIml0"),
+            ("sesame", "{SHA}CEo1Ae3vaEXy8eQZjsOiuBz1xrw="),
+        ] {
+            assert!(verify(password.as_bytes(), hash), "{hash}");
+            for wrong in ["", "sesam", hash] {
+                assert!(!verify(wrong.as_bytes(), hash), "{wrong} for {hash}");
+            }
+        }
     }
 }

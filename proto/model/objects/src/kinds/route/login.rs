@@ -56,7 +56,7 @@ pub enum Visitors<'a> {
 pub enum Password<'a> {
     /// `USER:PASSWORD`
     Clear(&'a str),
-    /// `USER:HASH`, by bcrypt or SHA-crypt.
+    /// `USER:HASH`, by bcrypt, SHA-crypt, MD5-crypt or SHA-1.
     Hashed(&'a str),
 }
 
@@ -132,17 +132,30 @@ impl<'a> Password<'a> {
         };
         match Vec::from_iter(password.split('$'))[..] {
             ["", "2a" | "2b" | "2y", cost, _] => at_most(cost, BCRYPT_COST_MAX),
-            ["", "5" | "6", _, _] => Ok(Self::Hashed(line)),
+            ["", "1" | "apr1" | "5" | "6", _, _] => Ok(Self::Hashed(line)),
             ["", "5" | "6", rounds, _, _] => {
                 at_most(rounds.trim_start_matches("rounds="), SHA_CRYPT_ROUNDS_MAX)
             }
             ["", _, _, _, ..] => Err(format!("this kind of hash isn't supported; {HASH_HINT}")),
-            _ if password.starts_with("{SHA}") || password.starts_with("{SSHA}") => {
+            _ if password.starts_with("{SHA}") => Ok(Self::Hashed(line)),
+            _ if password.starts_with("{SSHA}") => {
                 Err(format!("this kind of hash isn't supported; {HASH_HINT}"))
             }
+            _ if looks_like_des_crypt(password) => Err(format!(
+                "it looks like a hash of `htpasswd -d`, which isn't supported; {HASH_HINT}"
+            )),
             _ => Ok(Self::Clear(line)),
         }
     }
+}
+
+/// Such a hash has no prefix: it is 13 digits in base 64, and the last two bits are 0.
+fn looks_like_des_crypt(text: &str) -> bool {
+    // Ordinary words have that form too, but no capital letter within them. Only one in 500 hashes has none.
+    text.len() == 13
+        && text.bytes().all(|digit| digit.is_ascii_alphanumeric() || b"./".contains(&digit))
+        && text.ends_with(|digit| ".26AEIMQUYcgkosw".contains(digit))
+        && text.bytes().skip(1).any(|digit| digit.is_ascii_uppercase())
 }
 
 /// Reads a file of passwords. It may have empty lines, and comments after `#`.
@@ -172,8 +185,12 @@ mod tests {
             read,
             Ok(vec![Password::Clear("ann:pa$$:word"), Password::Hashed("bob:$6$salt$hash")])
         );
-        for line in ["a:$apr1$salt$hash", "a:{SHA}x", "a:$2y$31$x", "a:$6$rounds=9999999$a$b", "a:"]
-        {
+        for line in ["a:$apr1$salt$hash", "a:$1$salt$hash", "a:{SHA}x"] {
+            assert_eq!(read_passwords(line), Ok(vec![Password::Hashed(line)]));
+        }
+        assert_eq!(read_passwords("a:Correcthorses"), Ok(vec![Password::Clear("a:Correcthorses")]));
+        let unsupported = ["a:$y$j9T$salt$hash", "a:{SSHA}x", "a:abJnggxhB/yWI"];
+        for line in unsupported.into_iter().chain(["a:$2y$31$x", "a:$6$rounds=9999999$a$b", "a:"]) {
             let refusal = read_passwords(&format!("ann:right\n{line}")).unwrap_err();
             assert!(refusal.starts_with("line 2: "), "{refusal}");
         }
