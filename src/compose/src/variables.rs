@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use meros_draft::variable_files::{self, Assignment, Dollars};
+
 use crate::report::Checked;
 
 const NESTING_MAX: usize = 32;
@@ -111,80 +113,35 @@ pub(crate) fn read_file(
     outer: &Variables,
     into: &mut Variables,
 ) -> Checked<Vec<String>> {
-    let (mut rest, mut line, mut bytes, mut warnings) = (text, 1, 0, Vec::new());
-    while !rest.is_empty() {
+    let all = variable_files::read(text, Dollars::References);
+    let (mut bytes, mut warnings) = (0, Vec::new());
+    for Assignment { line, name, value, is_literal } in
+        all.map_err(|error| format!("{file}:{}: {}", error.line, error.why))?
+    {
         let mut interpolation = Interpolation::new(outer, into);
-        // Messages leave values out, since they may be secret.
-        let (variable, next) =
-            statement(rest, &mut interpolation).map_err(|why| format!("{file}:{line}: {why}"))?;
+        let value = match value {
+            None => outer.get(name).cloned(),
+            Some(value) if is_literal => Some(value),
+            // Messages leave values out, since they may be secret.
+            Some(value) => {
+                Some(interpolation.apply(&value).map_err(|why| format!("{file}:{line}: {why}"))?)
+            }
+        };
         let unset = interpolation.unset.into_iter();
         warnings.extend(unset.map(|name| format!("{file}:{line}: {}", unset_warning(&name))));
-        if let Some((name, value)) = variable {
+        if let Some(value) = value {
             bytes += value.len();
             if bytes > BYTES_MAX {
                 return Err(format!("{file}:{line}: the values are larger than 1 MiB"));
             }
             into.insert(name.to_owned(), value);
         }
-        line += rest[..rest.len() - next.len()].matches('\n').count();
-        rest = next;
     }
     Ok(warnings)
 }
 
 pub(crate) fn unset_warning(name: &str) -> String {
     format!("the variable {name} is not set, and counts as empty")
-}
-
-type Variable<'a> = (&'a str, String);
-
-/// Reads the first line, or several for a quoted value, and returns the text after it.
-fn statement<'a>(
-    text: &'a str,
-    interpolation: &mut Interpolation<'_>,
-) -> Result<(Option<Variable<'a>>, &'a str), String> {
-    let (line, next) = text.split_once('\n').unwrap_or((text, ""));
-    if line.trim().is_empty() || line.trim_start().starts_with('#') {
-        return Ok((None, next));
-    }
-    let separator = line.find(['=', ':']);
-    let name = line[..separator.unwrap_or(line.len())].trim();
-    let name = name.strip_prefix("export ").unwrap_or(name).trim_start();
-    if name.is_empty() || !name.chars().all(|one| one.is_alphanumeric() || "_.-[]".contains(one)) {
-        return Err("expecting NAME=VALUE".to_owned());
-    }
-    let Some(separator) = separator else {
-        return Ok((interpolation.sources[0].get(name).map(|value| (name, value.clone())), next));
-    };
-    let start = text[separator + 1..].trim_start_matches([' ', '\t']);
-    let Some(quote) = start.chars().next().filter(|one| matches!(one, '"' | '\'')) else {
-        let value = line[separator + 1..].trim_start().split(" #").next().unwrap_or_default();
-        return Ok((Some((name, interpolation.apply(value.trim_end())?)), next));
-    };
-    let (value, rest) = quoted(&start[1..], quote).ok_or("the quote is not closed")?;
-    let value = if quote == '"' { interpolation.apply(&value)? } else { value };
-    // Text after the quote is the next statement, as in Docker Compose.
-    Ok((Some((name, value)), rest))
-}
-
-/// The text up to the closing quote without its escapes, and the text after that.
-fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let (mut value, mut characters) = (String::new(), text.chars());
-    loop {
-        match characters.next()? {
-            one if one == quote => return Some((value, characters.as_str())),
-            '\\' => match (quote, characters.next()?) {
-                (_, one) if one == quote => value.push(one),
-                ('"', 'n') => value.push('\n'),
-                ('"', 'r') => value.push('\r'),
-                ('"', 't') => value.push('\t'),
-                ('"', '\\') => value.push('\\'),
-                ('"', '$') => value.push_str("$$"),
-                (_, one) => value.extend(['\\', one]),
-            },
-            one => value.push(one),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ pub mod site;
 pub mod templates;
 pub mod units;
 pub mod updates;
+pub mod variable_files;
 pub mod words;
 
 pub use draft::{Draft, has_persistent_volume, push};

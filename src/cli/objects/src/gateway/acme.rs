@@ -8,6 +8,7 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::{Objects, cell};
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::listing::Listing;
+use meros_draft::variable_files::{self, Assignment, Dollars};
 use meros_objects::Spec;
 use meros_objects::kinds::acme::{ACCOUNT, AcmeAccount, ChallengeKind, DnsSettings};
 use meros_sdk::http::StatusCode;
@@ -109,15 +110,13 @@ async fn set(flags: Settings) -> Result<(), Failure> {
 /// No error repeats a value.
 fn read_variables(file: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let text = read(file)?;
-    let lines = (1..).zip(text.lines().flat_map(|it| it.split('\r')).map(str::trim));
-    let variable = |(number, line): (u32, &str)| {
-        let wrong = || Failure::new(format!("{}:{number}: write NAME=VALUE", file.display()));
-        let (name, value) = line.trim_start_matches("export ").split_once('=').ok_or_else(wrong)?;
-        let value = value.trim();
-        let unquoted = ['"', '\''].iter().find_map(|it| value.strip_prefix(*it)?.strip_suffix(*it));
-        Ok((name.trim().to_owned(), unquoted.unwrap_or(value).to_owned()))
+    let wrong = |line: usize, why: &str| Failure::new(format!("{}:{line}: {why}", file.display()));
+    let all = variable_files::read(&text, Dollars::Plain)
+        .map_err(|error| wrong(error.line, error.why))?;
+    let variable = |Assignment { line, name, value, .. }| {
+        Ok((name.to_owned(), value.ok_or_else(|| wrong(line, "expecting NAME=VALUE"))?))
     };
-    lines.filter(|it| !it.1.is_empty() && !it.1.starts_with('#')).map(variable).collect()
+    all.into_iter().map(variable).collect()
 }
 
 fn accounts(cluster: &Cluster) -> Objects {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use meros_cli_shared::failure::Failure;
 use meros_draft::Draft;
+use meros_draft::variable_files::{self, Assignment, Dollars};
 use meros_proto::labels::TASK_IDENTITY;
 
 #[derive(Debug, clap::Args)]
@@ -78,16 +79,11 @@ fn set_entry(
 fn read_variables(file: &Path) -> Result<Vec<(String, String)>, Failure> {
     let text = meros_runtime::text_file::read(file)
         .map_err(|error| Failure::new(format!("--env-file {}: {error}", file.display())))?;
-    let lines = text.lines().enumerate();
-    let lines = lines.map(|(index, line)| (index + 1, line.trim_start()));
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let named = lines.map(|(number, line)| {
-        let place = format!("--env-file {}, line {number}", file.display());
-        let value = line.split_once('=').unwrap_or_default().1;
-        if value.starts_with(['"', '\'']) || value.contains(" #") {
-            errln!("warning: {place}: quotes and comments are part of the value, as with Docker");
-        }
-        (place, line.to_owned())
+    let place = |line| format!("--env-file {}, line {line}", file.display());
+    let all = variable_files::read(&text, Dollars::Plain);
+    let all = all.map_err(|error| Failure::new(format!("{}: {}", place(error.line), error.why)))?;
+    let named = all.into_iter().map(|Assignment { line, name, value, .. }| {
+        (place(line), value.map_or_else(|| name.to_owned(), |value| format!("{name}={value}")))
     });
     Ok(named.collect())
 }
