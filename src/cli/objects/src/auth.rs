@@ -75,7 +75,7 @@ pub enum Order {
         #[command(flatten)]
         quiet: Quiet,
     },
-    /// Let users sign in at a provider of OpenID Connect, or replace its settings
+    /// Let users sign in at a provider of OpenID Connect, or change the settings that are named
     SetProvider(Box<identity_provider::Flags>),
     /// Remove identity providers, and end their users' sessions
     RemoveProvider {
