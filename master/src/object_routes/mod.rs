@@ -1,6 +1,8 @@
 //! `/objects/KINDS` and `/objects/KINDS/NAME`: the same routes for all kinds, on every master.
 //! Volumes also have `/objects/volumes/NAME/move`, and what is in [`volumes`].
 
+mod route_logins;
+mod token_creators;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -21,6 +23,8 @@ use meros_objects::kinds::cluster_version::VersionOfCluster;
 use meros_objects::kinds::image::BuildPolicy;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::pause::Pause;
+use meros_objects::kinds::route::Route;
+use meros_objects::kinds::token::Token;
 use meros_objects::kinds::volume::{MoveOrder, Volume};
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Kind, Object, Spec, check_label_name};
 use meros_plugin_api::authz::{self, Action};
@@ -33,6 +37,7 @@ use warp::filters::BoxedFilter;
 use warp::reply::Response;
 use warp::{Filter, Reply};
 
+use self::token_creators::{Author, Decision};
 use crate::controllers::{self, Controller};
 
 /// Begins all paths.
@@ -162,7 +167,7 @@ impl ObjectRoutes {
             Method::PUT => {
                 self.check(&request.caller, Action::UpdateObject, &key)?;
                 let body = request.take_body_up_to(controller.body_bytes_max()).await?;
-                Ok(self.put(controller, key, &body).await?)
+                Ok(self.put(controller, key, &body, &Author::of(&request)).await?)
             }
             Method::DELETE => {
                 self.check(&request.caller, Action::UpdateObject, &key)?;
@@ -181,6 +186,12 @@ impl ObjectRoutes {
                 // `meros init` and `leave` of release 0.3.0 have a master's key, and don't know the parameter.
                 let is_set_up = Subject::of(&request.caller) == Some(Subject::key_holder());
                 let is_forced = request.query.flag("force", is_set_up);
+                if kind.name == Token::KIND.name {
+                    let decision = Decision::of(&request, is_forced)?;
+                    token_creators::remove(&self.objects, &key, version, is_forced, decision)
+                        .await?;
+                    return Ok(respond::empty(StatusCode::NO_CONTENT));
+                }
                 Ok(self.remove(controller, &key, version, is_forced).await?)
             }
             _ => Err(Rejection::method("GET, PUT, DELETE", &request.method)),
@@ -259,6 +270,7 @@ impl ObjectRoutes {
         controller: &dyn Controller,
         key: Key,
         body: &[u8],
+        author: &Author,
     ) -> Result<Response, ObjectError> {
         let (version, mut object) =
             parse(controller.kind(), key, body).map_err(ObjectError::Invalid)?;
@@ -272,7 +284,13 @@ impl ObjectRoutes {
                 return Err(ObjectError::Missing(Key::of::<Namespace>("", namespace)));
             }
             new.status = old.map(|it| it.status.clone()).unwrap_or_default();
+            if new.key.kind == Route::KIND.name {
+                route_logins::keep(table, body, &mut new)?;
+            }
             controller.put(transaction, &mut new)?;
+            if new.key.kind == Token::KIND.name && old.is_none() {
+                token_creators::record(transaction, author, &mut new);
+            }
             completion.as_ref().map_or(Ok(()), |complete| complete(transaction, &mut new))?;
             transaction.check_room(&new)?;
             let status = if old.is_some() { StatusCode::OK } else { StatusCode::CREATED };

@@ -238,3 +238,50 @@ async fn a_member_gets_the_status_as_json_without_the_masters_figures() {
     assert!(ended.stderr.contains("`meros token remove`"), "{ended:?}");
     master.stop().await;
 }
+
+#[tokio::test]
+async fn whoever_removes_a_token_decides_about_those_that_it_has_created() {
+    let home = Home::new();
+    let master = start(&home, "master", "master", "--init").await;
+    admin(&home, &master, "namespace create shop").await;
+    let create = async |creator: Option<&str>, name: &str, expires: &str| {
+        let line = format!("token create {name} -n shop --policy admin --expires {expires}");
+        let ended = run(&home, &master, creator, &line).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        (
+            ended.stdout.trim().to_owned(),
+            ended.stderr.contains("it outlasts the token that has created it"),
+        )
+    };
+    let names = async || admin(&home, &master, "token ls -n shop --quiet").await.replace('\n', " ");
+    let (ann, _) = create(None, "ann", "1h").await;
+    let (child, outlasts) = create(Some(&ann), "child", "never").await;
+    let (grandchild, also_outlasts) = create(Some(&child), "grandchild", "2h").await;
+    assert_eq!((outlasts, also_outlasts), (true, false));
+    let listed = admin(&home, &master, "token ls -n shop").await;
+    assert!(
+        listed.lines().any(|line| line.starts_with("child") && line.contains("shop/ann")),
+        "{listed}"
+    );
+
+    for line in ["token rm ann -n shop", "token rm ann -n shop --force"] {
+        let ended = run(&home, &master, None, line).await;
+        assert!(
+            ended.code == Some(1) && ended.stderr.contains("shop/child, shop/grandchild"),
+            "{ended:?}"
+        );
+    }
+    let removal = "DELETE /objects/tokens/ann?namespace=shop";
+    assert_eq!(send(&master.api, &format!("Bearer {ann}"), removal, "").await.0, 409);
+    assert_eq!(names().await, "ann child grandchild");
+
+    // Another token of the same name hasn't created them.
+    admin(&home, &master, "token rm ann -n shop --created keep").await;
+    create(None, "ann", "1h").await;
+    admin(&home, &master, "token rm ann -n shop --created remove").await;
+    assert_eq!(names().await, "child grandchild");
+    create(Some(&grandchild), "last", "never").await;
+    admin(&home, &master, "token rm child -n shop --created remove").await;
+    assert_eq!(names().await, "");
+    master.stop().await;
+}

@@ -60,6 +60,9 @@ pub enum Order {
         /// Also remove the cluster's own tokens, which `meros init` and `join` create
         #[arg(long)]
         force: bool,
+        /// What becomes of the tokens that they have created. It is required if there are any
+        #[arg(long, value_parser = ["remove", "keep"])]
+        created: Option<String>,
         #[command(flatten)]
         scope: Scope,
         #[command(flatten)]
@@ -107,10 +110,25 @@ pub async fn run(order: Order) -> Result<(), Failure> {
                 text("/status/principal"),
                 text("/status/expires")
             );
+            if let Some(end) = created["creatorExpires"].as_str() {
+                errln!("it outlasts the token that has created it, which expires {end}");
+            }
             Ok(())
         }
-        Order::Remove { names, force, scope, cluster } => {
-            tokens(&cluster, scope).remove_guarded(&names, force).await
+        Order::Remove { names, force, created, scope, cluster } => {
+            let tokens = tokens(&cluster, scope);
+            // Without `force`, the masters take the holder of their key for `meros leave`.
+            let query = format!("force={force}&created={}", created.as_deref().unwrap_or("refuse"));
+            let others = if created.as_deref() == Some("remove") {
+                ", with all that it has created"
+            } else {
+                ""
+            };
+            for name in &names {
+                tokens.delete_with(name, &query).await?;
+                outln!("token {name} is removed{others}");
+            }
+            Ok(())
         }
     }
 }

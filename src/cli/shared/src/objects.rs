@@ -162,15 +162,10 @@ impl Objects {
         Ok(())
     }
 
-    /// As [`Objects::remove`], for a kind of which the cluster has objects of its own. Those go only with `force`.
-    pub async fn remove_guarded(&self, names: &[String], force: bool) -> Result<(), Failure> {
-        for name in names {
-            // Without the parameter, the masters take the holder of their key for `meros leave`.
-            let path = with_query(&self.path_of(name)?, &format!("force={force}"));
-            self.master.call(Method::DELETE, &path, None).await?;
-            outln!("{} {name} is removed", self.kind.name);
-        }
-        Ok(())
+    /// Removes one without a word, with parameters such as `force=true`.
+    pub async fn delete_with(&self, name: &str, query: &str) -> Result<(), Failure> {
+        let path = with_query(&self.path_of(name)?, query);
+        self.master.call(Method::DELETE, &path, None).await.map(drop)
     }
 
     /// Removes one without a word.

@@ -40,6 +40,16 @@ pub struct TokenStatus {
     pub session: Option<Origin>,
 }
 
+/// Who has created a token. It is the field `creator` of the status, which sessions and tokens of release 0.4.0 lack.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Creator {
+    /// The principal of the request.
+    pub principal: String,
+    /// The API token of the request, as lists name it: `ci`, or `shop/ci`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+}
+
 /// Where the holder of a session has signed in.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -80,6 +90,7 @@ impl Spec for Token {
             ("POLICIES", "/spec/policies"),
             ("GROUPS", "/spec/groups"),
             ("EXPIRES", "/status/expires"),
+            ("CREATOR", "/status/creator/principal"),
         ],
     };
 

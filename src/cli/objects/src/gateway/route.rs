@@ -23,7 +23,8 @@ pub enum Order {
     List(List),
     /// Show a route with its rules and problems
     Show(Show),
-    /// Create or replace a route. Without --domain, only its apps and weights change
+    /// Create or replace a route. Without --domain, only its apps and weights change. A login and --allow stay
+    /// until `--login none` and `--allow all` remove them
     #[command(visible_alias = "update")]
     Create(Box<Create>),
     /// Remove routes
@@ -71,7 +72,7 @@ struct RuleFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     redirect_to_https: Option<bool>,
     /// Admit only clients of this address or CIDR. Can be repeated
-    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    #[arg(long, value_name = "CIDR|all", value_delimiter = ',')]
     allow: Vec<String>,
     /// Send all requests to the apps by HTTP/2
     #[arg(long)]
@@ -86,7 +87,7 @@ struct RuleFlags {
     #[arg(long, value_name = "NAME|URL")]
     redirect_to: Option<String>,
     /// Admit only these users of the cluster, once they have signed in
-    #[arg(long, value_name = "members|group:NAME|user:NAME|everyone", value_delimiter = ',')]
+    #[arg(long, value_name = "members|group:NAME|user:NAME|everyone|none", value_delimiter = ',')]
     login: Vec<String>,
     /// Ask for a password. The secret has a line USER:PASSWORD or USER:HASH for each user
     #[arg(long, value_name = "SECRET", conflicts_with = "login")]
@@ -176,6 +177,7 @@ async fn create(
     if let Some(why) = derivation(&name, &old.spec) {
         return Err(Failure::new(why).hint("change the app, or choose another name"));
     }
+    let (removes_login, allows_all) = (rule.login == ["none"], rule.allow == ["all"]);
     let rules = match rule.domains.is_empty() {
         true => {
             old.spec::<Route>().ok_or_else(|| Failure::new("a new route needs --domain"))?.rules
@@ -183,7 +185,15 @@ async fn create(
         false => vec![rule.into()],
     };
     let spec = Route { owner: String::new(), rules, backends };
-    routes.put(&name, &json!({"version": old.version, "labels": old.labels, "spec": spec})).await?;
+    let mut body = json!({"version": old.version, "labels": old.labels, "spec": spec});
+    // The masters keep these two unless the rule names them.
+    if removes_login {
+        body["spec"]["rules"][0]["login"] = Value::Null;
+    }
+    if allows_all {
+        body["spec"]["rules"][0]["allow"] = json!([]);
+    }
+    routes.put(&name, &body).await?;
     outln!("route {name} is {}", if old.version == 0 { "created" } else { "changed" });
     let is_meant = |it: &RouteView| it.name == name && it.namespace == place.namespace();
     let app = spec.backends.first().map_or("", |it| &it.app);

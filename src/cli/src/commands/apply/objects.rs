@@ -16,7 +16,7 @@ use meros_draft::json::text;
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network_rule::NetworkRule;
-use meros_objects::kinds::route::Route;
+use meros_objects::kinds::route::{EarlierRules, Route, Rule};
 use meros_objects::kinds::secret::{Config, Secret, Versions};
 use meros_objects::kinds::volume::{Mode, Volume};
 use meros_objects::{DEFAULT_NAMESPACE, Key, Kind, Object, Spec, check_label_name};
@@ -138,8 +138,8 @@ impl Planned {
             serde_json::from_value(value).map_err(|why| source.failure(why))?;
         (kind.check_name)(&name).map_err(|why| at("name", why))?;
         let namespace = namespace_for(kind, namespace).map_err(|why| at("namespace", why))?;
-        let mut spec =
-            (kind.normalize)(spec.unwrap_or_default().into()).map_err(|why| at("spec", why))?;
+        let written = Value::from(spec.unwrap_or_default());
+        let mut spec = (kind.normalize)(written.clone()).map_err(|why| at("spec", why))?;
         if kind.name == Namespace::KIND.name && (spec["adopt"] == true || spec["removing"] == true)
         {
             return Err(at(
@@ -152,6 +152,8 @@ impl Planned {
         }
         if kind.name == Route::KIND.name {
             complete_backends(&mut spec, &namespace);
+            // Only as they are written do they show which login is to be removed.
+            spec["rules"] = written["rules"].clone();
         } else if let (Ok(rule), true) =
             (NetworkRule::deserialize(&spec), kind.name == NetworkRule::KIND.name)
         {
@@ -173,6 +175,8 @@ impl Planned {
         let mut after = json!({"labels": self.labels, "spec": kinds::visible(self.kind.name, self.spec.clone()).0});
         if self.has_value() {
             self.compare_values(before.as_mut(), &mut after)?;
+        } else if self.kind.name == Route::KIND.name {
+            after["spec"] = self.with_stored_logins().map_err(Failure::new)?;
         }
         // Until an upgrade is finalized, the masters refuse any mode.
         let mode = before.as_ref().map_or(json!(Mode::default()), |it| it["spec"]["mode"].clone());
@@ -184,6 +188,16 @@ impl Planned {
         self.change = (before.as_ref() != Some(&after))
             .then(|| diff::change(&title(&self.key), before.as_ref(), Some(&after)));
         Ok(())
+    }
+
+    /// The spec of a route as the masters will store it: a rule that names no login keeps the stored one.
+    fn with_stored_logins(&self) -> Result<Value, String> {
+        let stored: Route = self.stored.as_ref().and_then(|old| old.spec()).unwrap_or_default();
+        let mut spec = self.spec.clone();
+        let written = spec["rules"].as_array().map_or(&[][..], Vec::as_slice);
+        spec["rules"] =
+            EarlierRules::new(&stored.rules, &Rule::may_share_port).pass_on_to(written)?.into();
+        Route::normalize(spec)
     }
 
     /// A file without a value leaves the stored one. Of a secret's value only the size is known.

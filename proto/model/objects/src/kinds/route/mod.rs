@@ -2,6 +2,7 @@
 
 mod headers;
 mod login;
+mod protection;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,6 +14,7 @@ use super::secret::{Config, Secret};
 use crate::{Key, Kind, Object, Spec, Table, check_name};
 
 pub use login::{Login, Password, Visitors, read_passwords};
+pub use protection::EarlierRules;
 
 /// The domain of a rule for all names that have no other one.
 pub const ALL_NAMES: &str = "*";
