@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use meros_api::previews::Change;
+use meros_api::previews::{self, Change};
 use serde_json::Value;
 use similar::TextDiff;
 
@@ -17,6 +17,12 @@ pub fn unified(before: Option<&Value>, after: Option<&Value>) -> String {
     TextDiff::configure().timeout(TIMEOUT).diff_lines(&before, &after).unified_diff().to_string()
 }
 
+/// The same without the values of variables, for answers that commands print.
+pub fn without_values(before: Option<&Value>, after: Option<&Value>) -> String {
+    let [before, after] = previews::without_values(before, after);
+    unified(before.as_ref(), after.as_ref())
+}
+
 /// One entry of `changes` in the response to a preview.
 pub fn change(id: &str, before: Option<&Value>, after: Option<&Value>) -> Change {
     let action = match (before, after) {
@@ -24,7 +30,7 @@ pub fn change(id: &str, before: Option<&Value>, after: Option<&Value>) -> Change
         (_, None) => "remove",
         _ => "update",
     };
-    Change::new(id, action, Some(unified(before, after)))
+    Change::new(id, action, Some(without_values(before, after)))
 }
 
 pub fn show(unified: &str) -> Markup {
