@@ -28,6 +28,7 @@ App:
     maxLaunchDelaySeconds: {type: number}
     upgradeStrategy: {$ref: '#/UpgradeStrategy'}
     rollout: {$ref: '#/Rollout'}
+    replaceLabels: {type: boolean, description: "Only in requests: also remove the labels of Meros that `labels` lacks"}
     routes: {type: array, items: {$ref: '#/Rule'}}
     autoscale: {anyOf: [{type: boolean}, {$ref: '#/Autoscale'}]}
     global: {type: boolean}
@@ -325,6 +326,7 @@ Pod:
     user: {type: string}
     role: {type: string}
     labels: {type: object, additionalProperties: {type: string}}
+    replaceLabels: {type: boolean, description: As for apps}
     environment: {$ref: '#/Variables'}
     secrets: {$ref: '#/Secrets'}
     networks: {type: array, items: {$ref: '#/Network'}}

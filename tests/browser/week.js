@@ -107,7 +107,7 @@ test("an app from an image gets a variable, a secret, a volume, a domain and a c
 
   await follow(page, "Edit");
   await page.getByRole("group", { name: "Environment variables" }).getByLabel("Value").fill("welcome");
-  await page.locator("ins").getByText("welcome").waitFor();
+  await page.locator("ins").getByText("(hidden, changed)").waitFor();
   assert.equal(await page.locator("ins, del").count(), 2);
   await add("volume", { Volume: "data", Path: "/data" });
   await page.locator("ins").getByText('"/data"').waitFor();
@@ -191,6 +191,8 @@ test("a new token opens a site that is only for members", async () => {
   page.once("dialog", (leaving) => leaving.accept());
   await page.reload();
   await page.getByLabel("Only for signed-in users").check();
+  await sees(page, "the published port 8000 would let everybody");
+  await page.getByLabel("Published as").fill("");
   await save("Save");
   await prints("curl -s http://10.0.0.1 -H Host:shop.test", "needs a login");
 

@@ -86,11 +86,11 @@ async fn a_rollback_shows_the_difference_and_keeps_todays_number_of_instances() 
     check(&app("update shop/web -e V=2 --min-available 50% --monitor 0s").await, 0, &["done"]);
     check(&app("scale shop/web 3 --monitor 0s").await, 0, &["done"]);
     let second = json!(["2", 3, r#"{"minAvailable":"50%"}"#]);
-    check(&app("rollback shop/web --dry-run").await, 0, &["revision 1", r#"-    "V": "2""#]);
+    check(&app("rollback shop/web --dry-run").await, 0, &["revision 1", r#"-    "V": "(hidden)""#]);
     assert_eq!(state().await, second);
     check(&app("rollback shop/web --monitor 0s").await, 0, &["revision 1", "done"]);
     assert_eq!(state().await, json!([null, 3, null]));
-    check(&app("history shop/web").await, 0, &["superseded", "stable", r#""V": "2""#]);
+    check(&app("history shop/web").await, 0, &["superseded", "stable", r#""V": "(hidden)""#]);
     check(&app("rollback shop/web --to 9").await, 1, &["no revision 9"]);
     check(&app("rollback shop/web --to 2 --monitor 0s").await, 0, &["done"]);
     assert_eq!(state().await, second);

@@ -83,6 +83,72 @@ async fn domains_and_a_canary_s_share_change_without_restarts() {
 }
 
 #[tokio::test]
+async fn commands_keep_a_login_and_close_the_ports_around_it() {
+    let dev = Dev::start(&["--agents", "1"]).await;
+    dev.is_whole().await;
+    let app = async |id: &str| dev.marathon.get(&format!("/v2/apps/{id}")).await["app"].take();
+    // No registry is asked: there are no instances, and `meros deploy` looks up only the images of new services.
+    let image = format!("web@sha256:{}", "0".repeat(64));
+    let write = |keys: &str| {
+        dev.home.write(
+            "compose.yaml",
+            format!("name: wiki\nservices:\n  web: {{image: '{image}', scale: 0, {keys}}}"),
+        );
+    };
+    write("expose: [80], restart: on-failure");
+    says(&dev, "meros compose up --detach", 0, &[]).await;
+    says(&dev, "meros deploy --detach --domain wiki.test", 0, &[]).await;
+    says(
+        &dev,
+        "meros app update wiki/web -d --force --domain-passwords users --domain-allow 10.0.0.0/8",
+        0,
+        &[],
+    )
+    .await;
+    let protected = app("wiki/web").await["labels"].take();
+    assert!(
+        protected["MEROS_ROUTES"].to_string().contains("users")
+            && protected["MEROS_RESTART"].is_string()
+    );
+    says(&dev, "meros deploy --detach", 0, &["no differences"]).await;
+    write("ports: ['8000:80'], restart: always");
+    says(&dev, "meros deploy --detach", 1, &["the published port 8000", "--domain-open-port"])
+        .await;
+    write("expose: [80], restart: always");
+    says(&dev, "meros compose up --detach", 0, &[]).await;
+    let labels = app("wiki/web").await["labels"].take();
+    assert_eq!(
+        (&labels["MEROS_ROUTES"], &labels["MEROS_RESTART"]),
+        (&protected["MEROS_ROUTES"], &Value::Null)
+    );
+    says(&dev, "meros deploy --detach --domain-rm wiki.test", 0, &[]).await;
+    assert!(app("wiki/web").await["labels"]["MEROS_ROUTES"].is_null());
+
+    let run = format!(
+        "meros app run --name page --replicas 0 -d -l MEROS_KILL_DELAY=1s -p mode=host,target=80 {image}"
+    );
+    says(&dev, &run, 0, &[]).await;
+    for (options, code, private, published) in [
+        ("--domain page.test --domain-passwords users", 0, "true", None),
+        ("-p 80", 1, "true", None),
+        ("-p 8001:80", 1, "true", None),
+        ("-p 8001:80 --domain-open-port", 0, "false", Some("8001")),
+        ("--publish-rm 80 --label-rm MEROS_KILL_DELAY", 0, "true", None),
+    ] {
+        says(&dev, &format!("meros app update page -d --force {options}"), code, &[]).await;
+        let port = app("page").await["container"]["portMappings"][0]["labels"].take();
+        assert_eq!(
+            json!([port["MEROS_PRIVATE"], port["MEROS_PUBLISH"]]),
+            json!([private, published]),
+            "{options}"
+        );
+    }
+    assert!(app("page").await["labels"]["MEROS_KILL_DELAY"].is_null());
+    route_has(&dev, "/page", "/rules/0/login/secret", json!("users")).await;
+    dev.stop().await;
+}
+
+#[tokio::test]
 async fn labels_pods_and_compose_files_have_routes_within_their_namespace_s_domains() {
     let dev = Dev::start(&["--agents", "1"]).await;
     dev.is_whole().await;

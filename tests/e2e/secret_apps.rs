@@ -159,10 +159,16 @@ async fn apps_pods_and_jobs_get_variables_and_files() {
     cluster.store("secret update db", "second").await;
     settled(&cluster.marathon.api, "web", 2).await;
     cluster.task_that_prints("web", "second secondbye 400").await;
-    cluster.succeeds("app rollback web --monitor 0s").await;
-    cluster.task_that_prints("web", "first firstbye 400").await;
+    check(&cluster.meros("app rollback web").await, 1, &["differs only in the values of secrets"]);
     cluster.succeeds("app update web --monitor 0s --config-rm motd").await;
-    cluster.task_that_prints("web", "first first 400").await;
+    cluster.task_that_prints("web", "second second 400").await;
+    cluster.store("secret update db", "third").await;
+    cluster.task_that_prints("web", "third third 400").await;
+    settled(&cluster.marathon.api, "web", 4).await;
+    cluster.succeeds("app rollback web --monitor 0s").await;
+    cluster.task_that_prints("web", "third thirdbye 400").await;
+    cluster.succeeds("app update web --monitor 0s --config-rm motd").await;
+    cluster.task_that_prints("web", "third third 400").await;
     cluster.says("config rm motd", "is removed").await;
 
     let exec = json!({"command": {"shell": "echo $A $B $(cat key); exec sleep 600"}});
@@ -175,12 +181,12 @@ async fn apps_pods_and_jobs_get_variables_and_files() {
         "volumes": [{"name": "key", "secret": "s"}], "containers": [container],
     });
     cluster.marathon.api.post("/v2/pods", &pod).await.expect(201);
-    cluster.says("logs pod", "second own second").await;
+    cluster.says("logs pod", "third own third").await;
 
     let ran = cluster
         .succeeds("job run --secret db --secret src=db,env=PW -- sh -c 'echo $PW $(cat db)'")
         .await;
-    assert!(ran.contains("second second"), "{ran}");
+    assert!(ran.contains("third third"), "{ran}");
     let run = json!({
         "cmd": "echo $A $(cat f)", "cpus": 0.1, "mem": 32, "env": {"A": {"secret": "s"}},
         "volumes": [{"containerPath": "f", "secret": "s"}], "secrets": {"s": {"source": "/late"}},

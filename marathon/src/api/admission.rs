@@ -20,8 +20,19 @@ use super::preview::definition;
 /// The definitions of one request that the plugins are asked about at the same time.
 const AT_ONCE: usize = 8;
 
-/// Puts the plugins' changes into `change`. Returns whether there were any.
+/// Puts the plugins' changes into `change`, and then keeps it from opening anything. Returns whether plugins changed it.
 pub(super) async fn admit(
+    api: &Api,
+    request: &Request,
+    view: &View,
+    change: &mut RootChange,
+) -> Result<bool, ApiError> {
+    let has_changed = ask_plugins(api, request, view, change).await?;
+    super::access::preserve(api, view, change)?;
+    Ok(has_changed)
+}
+
+async fn ask_plugins(
     api: &Api,
     request: &Request,
     view: &View,
@@ -88,6 +99,10 @@ async fn admit_one(
         is_dry_run,
     };
     let read = |mut body: Value| -> Result<(RunSpec, Value), ApiError> {
+        // A plugin is shown all labels, so it means to remove those that it leaves out.
+        if let Some(fields) = body.as_object_mut() {
+            fields.insert("replaceLabels".to_owned(), true.into());
+        }
         let (bytes, warnings) = (body.to_string().len(), OnceLock::new());
         let changed = if is_pod {
             pods::fill_from_namespace(api, request, &mut body);

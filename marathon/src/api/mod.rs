@@ -11,6 +11,7 @@ pub(crate) mod context;
 mod revisions;
 mod routes;
 
+mod access;
 mod admission;
 mod apps;
 mod autoscaling;
@@ -43,6 +44,7 @@ mod ids;
 mod limits;
 pub(crate) mod model;
 mod normalise;
+mod own_labels;
 mod secrets;
 mod selector;
 mod status;

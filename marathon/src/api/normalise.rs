@@ -21,7 +21,7 @@ use meros_service::json::{Faults, count, seconds};
 use super::model::app::{AppBody, KillSelectionBody, UnreachableBody};
 use super::model::network::{NetworkBody, NetworkMode};
 use super::model::{autoscale, check, constraint, extensions, fetch, health_check, ordered, port};
-use super::{ids, validate};
+use super::{ids, own_labels, validate};
 use crate::config::Config;
 use networking::Surroundings;
 
@@ -110,7 +110,8 @@ pub(crate) fn complete(
     }
     let mut faults = Faults::default();
     let volumes = body.container.as_ref().map_or(&[][..], |container| &container.volumes);
-    let base = blank(id, volumes, defaults, existing, &mut faults);
+    let mut base = blank(id, volumes, defaults, existing, &mut faults);
+    base.labels = own_labels::inherited(&body, existing);
     finish(base, body, defaults, existing, faults)
 }
 
@@ -165,7 +166,7 @@ pub(crate) fn blank(
     spec
 }
 
-/// `old` with the fields of `body`: a field that is there replaces the whole old value.
+/// `old` with the fields of `body`: a field that is there replaces the whole old value, except for Meros's own labels.
 ///
 /// # Errors
 /// As [`complete`].
@@ -259,6 +260,8 @@ pub(crate) fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunS
     let check = body.check.map(|given| check::complete(given, faults));
     let group = ids::parent(base.id.as_str()).to_owned();
     let dependencies = body.dependencies.map(|given| dependencies(&given, &group, faults));
+    let labels =
+        body.labels.map(|given| own_labels::merged(&base.labels, given, body.replaces_labels));
     let mut spec = RunSpec {
         cmd: body.cmd.or(base.cmd),
         args: body.args.unwrap_or(base.args),
@@ -275,7 +278,7 @@ pub(crate) fn overlay(base: RunSpec, body: AppBody, faults: &mut Faults) -> RunS
             variables: secret_env.unwrap_or(base.secrets.variables),
             ..base.secrets
         },
-        labels: body.labels.unwrap_or(base.labels),
+        labels: labels.unwrap_or(base.labels),
         constraints: constraints.unwrap_or(base.constraints),
         dependencies: dependencies.unwrap_or(base.dependencies),
         fetch: body.fetch.unwrap_or(base.fetch),

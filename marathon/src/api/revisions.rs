@@ -15,6 +15,7 @@ use meros_service::http::{ApiError, Reply, Request, render};
 use meros_service::json::Faults;
 use meros_web::diff;
 
+use super::access::with_current_secrets;
 use super::changes::{deployed, force, from_snapshot_with};
 use super::context::{Api, app_id, no_app};
 use super::normalise::AppDefaults;
@@ -48,7 +49,7 @@ pub(super) async fn preview(api: &Api, request: &Request, id: &str) -> Result<Re
     api.term.gate.check(&request.caller, Action::ViewRunSpec, id)?;
     let view = api.view().await?;
     let current = Arc::clone(known(&view, id)?);
-    let chosen = chosen(&view, &current, request)?;
+    let chosen = chosen(api, &view, &current, request)?;
     render(move || {
         Ok(Reply::ok(&apps::Rollback {
             id: current.id.to_string(),
@@ -65,7 +66,7 @@ pub(super) async fn roll_back(api: &Api, request: &Request, id: &str) -> Result<
     api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
     let done = from_snapshot_with(api, request, |view| {
         let current = known(view, id)?;
-        let chosen = chosen(view, current, request)?;
+        let chosen = chosen(api, view, current, request)?;
         let spec = RunSpec {
             instances: current.instances,
             is_idle: current.is_idle,
@@ -94,24 +95,50 @@ pub(super) async fn roll_back(api: &Api, request: &Request, id: &str) -> Result<
     Ok(deployed(StatusCode::OK, &done.await?))
 }
 
-/// The revision that `to` names, or the default.
-fn chosen(view: &View, current: &RunSpec, request: &Request) -> Result<Revision, ApiError> {
-    let (id, all) = (&current.id, view.history_of(&current.id));
-    let Some(text) = request.query.get("to") else {
-        let none = || format!("'{id}' has no earlier revision whose update finished");
-        let none = || ApiError::Message(StatusCode::CONFLICT, none());
-        return rollback_target(&all).cloned().ok_or_else(none);
+/// The revision that `to` names, or the default, with the current values of its secrets.
+fn chosen(
+    api: &Api,
+    view: &View,
+    current: &RunSpec,
+    request: &Request,
+) -> Result<Revision, ApiError> {
+    let (id, stored) = (&current.id, view.history_of(&current.id));
+    let renewed = |revision: &Revision| Revision {
+        spec: with_current_secrets(api, &revision.spec),
+        ..revision.clone()
     };
-    let number: u32 =
-        text.parse().map_err(|_| ApiError::bad_request("to must be the number of a revision"))?;
-    let found = all.into_iter().find(|it| it.number == number);
-    found.ok_or_else(|| ApiError::not_found(format!("'{id}' has no revision {number}")))
+    let conflict = |why: String| ApiError::Message(StatusCode::CONFLICT, why);
+    let only_secrets = |number: u32| {
+        conflict(format!(
+            "revision {number} of '{id}' differs only in the values of secrets, which a rollback keeps; \
+             `meros secret update` stores an earlier value again"
+        ))
+    };
+    let number = match request.query.get("to") {
+        Some(text) => text
+            .parse()
+            .map_err(|_| ApiError::bad_request("to must be the number of a revision"))?,
+        None => {
+            let all = Vec::from_iter(stored.iter().map(renewed));
+            let target = rollback_target(&all).or_else(|| rollback_target(&stored));
+            let none = || conflict(format!("'{id}' has no earlier revision whose update finished"));
+            target.ok_or_else(none)?.number
+        }
+    };
+    let found = stored.iter().find(|it| it.number == number);
+    let found =
+        found.ok_or_else(|| ApiError::not_found(format!("'{id}' has no revision {number}")))?;
+    let chosen = renewed(found);
+    match found.spec.config_differs(current) && !chosen.spec.config_differs(current) {
+        true => Err(only_secrets(number)),
+        false => Ok(chosen),
+    }
 }
 
 /// A unified diff of two configurations. The number of instances is no part of them.
 fn difference(before: &RunSpec, after: &RunSpec) -> String {
     let after = RunSpec { instances: before.instances, ..after.clone() };
-    diff::unified(Some(&compared(before)), Some(&compared(&after)))
+    diff::without_values(Some(&compared(before)), Some(&compared(&after)))
 }
 
 fn known<'a>(view: &'a View, id: &str) -> Result<&'a Arc<RunSpec>, ApiError> {

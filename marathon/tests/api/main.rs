@@ -5,6 +5,7 @@ mod documentation;
 mod formats;
 mod health;
 mod http_client;
+mod own_labels;
 mod role;
 mod transcript;
 mod with_master;

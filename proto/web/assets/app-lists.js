@@ -157,7 +157,8 @@ const domains = {
   write(app, rows) {
     app.routes = rows.map(({ rule = {}, names, paths, port, passwords, members }) => {
       const keepsLogin = passwords === rule.login?.secret && Boolean(members) === needsSignIn(rule);
-      const wanted = passwords || members ? { secret: passwords, users: members && ["members"] } : undefined;
+      // A rule without `login` keeps the stored one, and null removes it.
+      const wanted = passwords || members ? { secret: passwords, users: members && ["members"] } : null;
       return leadingTo(app, { ...rule, domains: names, paths, login: keepsLogin ? rule.login : wanted }, port);
     });
   },

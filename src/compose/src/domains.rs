@@ -15,7 +15,7 @@ use crate::secrets;
 use crate::service::Service;
 
 const KEY: &str = "x-meros-domains";
-const KEYS: &str = "name https_redirect hsts sticky http2 strip_path allow max_body rate_limit timeout \
+const KEYS: &str = "name https_redirect hsts sticky http2 strip_path allow open_port max_body rate_limit timeout \
     login passwords login_app login_path login_headers redirect headers request_headers compress maintenance \
     maintenance_page error_page";
 
@@ -72,7 +72,7 @@ fn add_from_options(service: &mut Service<'_>, added: &[String]) -> Checked {
         let option = format!("--domain {text}");
         let parsed = domain(text).map_err(|why| format!("{option}: {why}"))?;
         parsed
-            .add_to(&mut service.draft, &RuleSettings::default(), &option)
+            .add_guarded_to(&mut service.draft, &RuleSettings::default(), &option)
             .map_err(|why| why.to_string())?;
         networks::assign_ports(&mut service.draft, &option);
     }
@@ -138,7 +138,11 @@ fn settings(item: &Node) -> Checked<RuleSettings> {
         sticky: item.parse_at("sticky", switch)?,
         http2: item.parse_at("http2", switch)?,
         strips_path: item.parse_at("strip_path", switch)?,
-        allow: Some(list("allow")?).filter(|it| !it.is_empty()),
+        allow: match list("allow")? {
+            all if all == ["all"] => Some(Vec::new()),
+            some => item.get("allow").map(|_| some),
+        },
+        opens_port: item.parse_at("open_port", switch)?,
         max_body_mib: item.parse_at("max_body", mebibytes)?,
         max_requests_per_second: item.parse_at("rate_limit", count)?,
         timeout: item.parse_at("timeout", duration)?,

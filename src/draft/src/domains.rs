@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use meros_proto::labels::ROUTES;
-use meros_services::labels::PRIVATE;
+use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_MODE};
 use serde_json::{Value, json};
 
 use crate::json::{items, text};
@@ -37,6 +37,8 @@ pub struct RuleSettings {
     pub http2: Option<bool>,
     pub strips_path: Option<bool>,
     pub allow: Option<Vec<String>>,
+    /// Whether the rule's port may be reached without the gateways, and so without its login.
+    pub opens_port: Option<bool>,
     pub max_body_mib: Option<f64>,
     pub max_requests_per_second: Option<u32>,
     pub timeout: Option<Duration>,
@@ -108,15 +110,7 @@ impl Domain {
         option: &str,
     ) -> Result<(), Mistake> {
         let all = rules(draft);
-        let is_above = |path: &Value| self.path.starts_with(text(path));
-        let depth = |rule: &Value| match rule["paths"][0].is_null() {
-            true => Some(0),
-            false => items(&rule["paths"]).filter(|it| is_above(it)).map(|it| text(it).len()).max(),
-        };
-        let has_name =
-            |rule: &Value| items(&rule["domains"]).any(|it| is_same("domains", it, &self.name));
-        let serving =
-            all.iter().filter(|it| has_name(it) && depth(it).is_some()).max_by_key(|it| depth(it));
+        let serving = self.serving(&all);
         let is_guarded = |rule: &Value| GUARDS.iter().any(|key| !rule[key].is_null());
         let served = || all.iter().filter(|it| it["redirectTo"].is_null());
         let model = serving.or_else(|| served().next().filter(|_| served().all(is_guarded)));
@@ -147,6 +141,7 @@ impl Domain {
         rule["domains"] = json!([self.name]);
         set(&mut rule, "paths", json!((!self.path.is_empty()).then_some([&self.path])));
         settings.set_in(&mut rule);
+        settings.set_privacy(&rule, draft, option)?;
         all = all.into_iter().flat_map(|it| self.cut_out_of(it)).collect();
         let at = known.unwrap_or(all.len());
         all.insert(at, rule);
@@ -170,6 +165,49 @@ impl Domain {
         }
         draft.set("routes", after, option);
         Ok(())
+    }
+
+    /// Refuses the removal of this path from an app as it was `before`, if a rule with other protection would take it.
+    ///
+    /// # Errors
+    /// Marathon would keep the path's rule.
+    pub fn check_removal(&self, before: &Draft, after: &Draft) -> Result<(), Mistake> {
+        let (old_rules, rules) = (rules(before), rules(after));
+        let Some(old) = old_rules.iter().find(|rule| self.is_in(rule)) else { return Ok(()) };
+        let Some(heir) = self.serving(&rules).filter(|rule| !self.is_in(rule)) else {
+            return Ok(());
+        };
+        let parent = old_rules
+            .iter()
+            .find(|rule| rule["domains"] == heir["domains"] && rule["paths"] == heir["paths"]);
+        let is_lost = |key: &str| {
+            let is_set = old[key].is_object() || !old[key][0].is_null();
+            is_set && old[key] != heir[key] && parent.is_none_or(|parent| parent[key] != old[key])
+        };
+        let has_same_port =
+            position_of(old, &tcp_ports(before)) == position_of(heir, &tcp_ports(after));
+        if has_same_port && GUARDS.into_iter().any(is_lost) {
+            let what = format!(
+                "--domain-rm {self}: {} would serve this path without its protection",
+                self.name
+            );
+            return Err(Mistake::new(what).hint(format!(
+                "to open it, first use --domain {self} --domain-login none --domain-allow all"
+            )));
+        }
+        Ok(())
+    }
+
+    /// The rule that gets the requests for this name and path.
+    fn serving<'a>(&self, all: &'a [Value]) -> Option<&'a Value> {
+        let is_above = |path: &Value| self.path.starts_with(text(path));
+        let depth = |rule: &Value| match rule["paths"][0].is_null() {
+            true => Some(0),
+            false => items(&rule["paths"]).filter(|it| is_above(it)).map(|it| text(it).len()).max(),
+        };
+        let has_name =
+            |rule: &Value| items(&rule["domains"]).any(|it| is_same("domains", it, &self.name));
+        all.iter().filter(|it| has_name(it) && depth(it).is_some()).max_by_key(|it| depth(it))
     }
 
     fn is_in(&self, rule: &Value) -> bool {
@@ -265,8 +303,30 @@ impl RuleSettings {
             return Err(Mistake::new("the app has no domain".to_owned())
                 .hint("add --domain NAME".to_owned()));
         }
-        all.iter_mut().for_each(|rule| self.set_in(rule));
+        for rule in &mut all {
+            self.set_in(rule);
+            self.set_privacy(rule, draft, option)?;
+        }
         draft.set("routes", all, option);
+        Ok(())
+    }
+
+    /// Marathon leaves a protected port open only if its label says that it isn't private.
+    fn set_privacy(&self, rule: &Value, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
+        let Some(is_open) = self.opens_port else { return Ok(()) };
+        let ports = tcp_ports(draft);
+        let Some((index, port)) = position_of(rule, &ports).map(|at| &ports[at]) else {
+            return Ok(());
+        };
+        if port["protocol"].is_array() {
+            return Err(Mistake::new("--domain-open-port can't change a pod".to_owned())
+                .hint(format!("give its endpoint the label {PRIVATE}, with true or false")));
+        }
+        let port = match draft.has_host_network() {
+            true => &mut draft.edit("portDefinitions", option)[index],
+            false => &mut draft.edit("container", option)["portMappings"][index],
+        };
+        port["labels"][PRIVATE] = (!is_open).to_string().into();
         Ok(())
     }
 
@@ -303,6 +363,37 @@ pub(crate) fn routed_ports(draft: &Draft) -> Vec<Option<u64>> {
         port["containerPort"].as_u64().or(port["port"].as_u64())
     };
     rules(draft).iter().map(number).collect()
+}
+
+/// Whether a rule with a login or `allow` leads to the container's port `number`, and keeps it private.
+pub(crate) fn is_protected(draft: &Draft, number: u16) -> bool {
+    let ports = tcp_ports(draft);
+    let is_private = |at: usize| {
+        ports[at].1["containerPort"] == number && ports[at].1["labels"][PRIVATE] == "true"
+    };
+    let is_guarded = |rule: &&Value| rule["login"].is_object() || !rule["allow"][0].is_null();
+    rules(draft)
+        .iter()
+        .filter(is_guarded)
+        .any(|rule| position_of(rule, &ports).is_some_and(is_private))
+}
+
+/// Leaves the container's port `number` only to the gateways, if a rule leads to it. Returns whether it was open.
+pub(crate) fn close_routed_port(draft: &mut Draft, number: u16, option: &str) -> bool {
+    let (ports, mut was_open) = (tcp_ports(draft), false);
+    for (index, before) in
+        rules(draft).iter().filter_map(|rule| ports.get(position_of(rule, &ports)?))
+    {
+        let mut mapping = before.clone();
+        open_to_gateways(&mut mapping);
+        set(&mut mapping["labels"], PUBLISH, Value::Null);
+        set(&mut mapping["labels"], PUBLISH_MODE, Value::Null);
+        if before["containerPort"] == number && mapping != *before {
+            draft.edit("container", option)["portMappings"][index] = mapping;
+            was_open = true;
+        }
+    }
+    was_open
 }
 
 fn rules(draft: &Draft) -> Vec<Value> {

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_LOCAL, PUBLISH_MODE};
 use serde_json::{Value, json};
 
-use crate::domains::routed_ports;
+use crate::domains::{close_routed_port, is_protected, routed_ports};
 use crate::json::{items, text};
 use crate::{Draft, Mistake, push};
 
@@ -147,6 +147,19 @@ impl Published {
     pub fn add_to(&self, draft: &mut Draft) -> Result<(), Mistake> {
         let option = format!("--publish {}", self.text);
         for port in &self.ports {
+            // Marathon would make the port private again.
+            if port.host.is_none()
+                && port.mode != Some(Mode::Private)
+                && port.protocol == "tcp"
+                && is_protected(draft, port.target)
+            {
+                let what = format!(
+                    "{option}: the port would let everybody go around the protection of its domains"
+                );
+                return Err(
+                    Mistake::new(what).hint("--domain-open-port opens it anyway".to_owned())
+                );
+            }
             match draft.has_host_network() {
                 true => port.add_definition(draft, &option)?,
                 false => port
@@ -157,7 +170,8 @@ impl Published {
         Ok(())
     }
 
-    /// Takes the ports that the app listens on away: for all protocols, unless one is named.
+    /// Takes the ports that the app listens on away: for all protocols, unless one is named. A port to which a domain
+    /// leads stays for the gateways.
     ///
     /// # Errors
     /// One isn't published.
@@ -165,7 +179,12 @@ impl Published {
         let names_protocol = self.text.contains('/') || self.text.contains("protocol=");
         let protocol = |port: &Port| names_protocol.then_some(port.protocol);
         let routed = routed_ports(draft);
-        self.ports.iter().try_for_each(|port| unpublish(draft, port.target, protocol(port)))?;
+        let option = format!("--publish-rm {self}");
+        for port in &self.ports {
+            if protocol(port) == Some("udp") || !close_routed_port(draft, port.target, &option) {
+                unpublish(draft, port.target, protocol(port))?;
+            }
+        }
         if routed_ports(draft) != routed {
             let what = format!(
                 "--publish-rm {self}: a domain leads to this port, or to a later one by its position"
@@ -238,7 +257,8 @@ impl Port {
         } else if let Some(labels) =
             mapping.get_mut("labels").and_then(Value::as_object_mut).filter(|_| !is_private)
         {
-            labels.remove(PRIVATE);
+            // With `false`, the user has asked for an open port.
+            labels.retain(|key, value| key != PRIVATE || value == "false");
         }
         if let Some(port) = ingress.map(|port| port.to_string()) {
             let label = if is_private { PUBLISH_LOCAL } else { PUBLISH };

@@ -77,7 +77,8 @@ impl SiteSettings {
         ];
         // Several at once stay together, and are refused with the rule.
         let mut login = json!(rule["login"].as_object().cloned().unwrap_or_default());
-        if kinds.iter().any(|it| it.1.is_some()) {
+        let names_kind = kinds.iter().any(|it| it.1.is_some());
+        if names_kind {
             // Asked at `/`, a login app may well admit everybody.
             let asks_app = self.login_app.as_deref().and_then(unless_none).is_some();
             let is_kept = |key: &str| asks_app && ["path", "headers"].contains(&key);
@@ -91,7 +92,12 @@ impl SiteSettings {
         for (key, value) in kinds.into_iter().chain(details) {
             value.into_iter().for_each(|value| set(&mut login, key, value));
         }
-        set(rule, "login", if login == json!({}) { Value::Null } else { login });
+        // Marathon keeps the login of a rule without that key, and removes it for null.
+        match login == json!({}) {
+            true if names_kind => rule["login"] = Value::Null,
+            true => {}
+            false => rule["login"] = login,
+        }
     }
 }
 

@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 
 use super::frameworks::{HTML, start};
-use super::site::{Gateway, Site};
+use super::site::{Gateway, Site, loopback_address};
 use crate::access::send;
 
-/// Both are of the password `sesame`.
+/// All are of the password `sesame`.
+const APR1: &str = "$apr1$saltsalt$1wcO0UXrrrYuRqru5simD1";
 const BCRYPT: &str = "$2y$05$abcdefghijklmnopqrstuuKcS.CYWVYVaLiiCKrrc0A5s3mGesJ9O";
 const SHA_CRYPT: &str = "$6$saltsalt$g3uPFdehVnKoLXdidvSAg1zlVgYomPr0X/xgdXSBn2LuxZUOGgYW4IULZkguZ77fzYteIur49AGHmF9iek6Sf1";
 
@@ -161,5 +162,57 @@ async fn passwords_and_another_app_keep_visitors_out() {
     answers("-u dan:sesame http://old.test", "200").await;
     site.admin("app update old --domain older.test").await;
     answers("http://older.test", "401").await;
+    site.stop(&[]).await;
+}
+
+#[tokio::test]
+async fn a_site_asks_for_its_password_after_ordinary_changes() {
+    let site = Site::with_users().await;
+    let gateway = site.gateway(loopback_address()).await;
+    let answers = async |url: &str, part: &str| site.answers(&gateway, url, part).await;
+    let is_protected = async |url: &str| {
+        answers(&format!("-u ann:sesame {url}"), "wiki\n200").await;
+        assert!(site.get(&gateway, url).await.ends_with("401"), "{url}");
+    };
+    site.home.write("users", format!("ann:{APR1}\n"));
+    site.admin("secret create users users").await;
+    let apply = async |routes: Value| {
+        let command = format!("exec {} serve --text wiki", env!("CARGO_BIN_EXE_meros"));
+        let app = json!({"id": "/wiki", "cmd": command, "cpus": 0.1, "mem": 64, "env": {"KEY": "planted"}, "routes": routes});
+        site.admin(&format!("apply -f {} --monitor 0s", site.home.write("wiki.json", app))).await
+    };
+    apply(json!([{"domains": ["a.test"]}])).await;
+    site.admin("app update wiki --domain-passwords users").await;
+    answers("http://a.test", "401").await;
+    apply(json!([{"domains": ["a.test", "b.test"]}])).await;
+    is_protected("http://b.test").await;
+    is_protected("http://a.test").await;
+    assert!(apply(json!([{"domains": ["a.test", "b.test"]}])).await.starts_with("no differences"));
+
+    // Routes that users write inherit the login of their app, and keep their own.
+    site.admin("route create further --domain c.test --to wiki").await;
+    is_protected("http://c.test").await;
+    site.admin("app update wiki --domain-login none").await;
+    answers("http://a.test", "wiki\n200").await;
+    site.admin("route update further --domain c.test --domain d.test --to wiki").await;
+    is_protected("http://d.test").await;
+    is_protected("http://c.test").await;
+    site.admin("route update further --domain c.test --to wiki --login none").await;
+    answers("http://c.test", "wiki\n200").await;
+    site.admin("route remove further").await;
+
+    site.admin("app update wiki --domain a.test/admin --domain-passwords users").await;
+    site.ends(None, "app update wiki --domain-rm a.test/admin", 1, "without its protection").await;
+    for line in [
+        "app update wiki -e OTHER=1 --dry-run",
+        "app update wiki -e OTHER=1 --monitor 0s",
+        "app rollback wiki --monitor 0s",
+    ] {
+        assert!(!site.admin(line).await.contains("planted"), "{line}");
+    }
+    let changes = apply(json!([{"domains": ["a.test"]}, {"domains": ["a.test"], "paths": ["/new"], "redirectTo": "b.test"}])).await;
+    assert!(!changes.contains("planted"), "{changes}");
+    answers("http://a.test/new", "301").await;
+    is_protected("http://a.test/admin").await;
     site.stop(&[]).await;
 }

@@ -5,6 +5,7 @@ mod frameworks;
 mod logins;
 mod open_requests;
 mod pebble;
+mod protected_site;
 mod routes;
 mod site;
 mod supplied;

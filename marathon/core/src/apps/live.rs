@@ -35,6 +35,12 @@ impl RunSpec {
         }
     }
 
+    /// Replaces the rules of a definition that has some. `text` is their JSON.
+    pub fn set_routes(&mut self, rules: Vec<Rule>, text: &str) {
+        self.routes = rules;
+        self.replace_label(ROUTES, Some(text));
+    }
+
     /// `rules` at the ports of this definition. No domain loses its login or its `allow`.
     fn fitted(&self, rules: &[Rule]) -> Vec<Rule> {
         let fits = |rule: &Rule| self.check_port_of(rule).is_ok();

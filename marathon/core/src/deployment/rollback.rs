@@ -107,7 +107,11 @@ fn revert(root: &Root, plan: &Plan) -> Draft {
             let differs = |it: &Arc<RunSpec>| {
                 it.routes != current.routes || it.autoscale != current.autoscale
             };
+            // A site keeps its login also if that came with the change that is undone.
+            let is_protected = current.routes.iter().any(|rule| rule.is_protected());
             change.after.as_ref().is_some_and(differs)
+                || (is_protected
+                    && change.before.as_ref().is_some_and(|before| before.routes != current.routes))
         });
         match &change.before {
             Some(before) => draft.put_app(match adjusted {

@@ -63,7 +63,8 @@ impl RunSpec {
         self.tcp_ports().nth(self.position_of(rule)?)
     }
 
-    fn position_of(&self, rule: &Rule) -> Option<usize> {
+    /// The position of the port of `rule` among the TCP ports.
+    pub fn position_of(&self, rule: &Rule) -> Option<usize> {
         match &*rule.port_name {
             "" => Some(rule.port_index.into()),
             name => self.tcp_ports().position(|it| it.name == Some(name)),

@@ -1,7 +1,7 @@
 //! Which version of each secret a new definition gets.
 
-use meros_objects::kinds::secret::Versions;
-use meros_objects::{Key, Table};
+use meros_objects::kinds::secret::{Secret, Versions};
+use meros_objects::{Key, Spec, Table};
 use meros_task::SecretVersions;
 
 use crate::apps::{RunSpec, Secrets};
@@ -37,6 +37,21 @@ pub(crate) fn restored(table: &Table, spec: &RunSpec, before: Option<&RunSpec>) 
             .extend(left.filter(|it| next.versions.get(&name) != Some(it)).map(|it| (name, it)));
     }
     next
+}
+
+impl RunSpec {
+    /// This stored definition with the current versions of its secrets. Its configs keep their versions.
+    pub fn with_current_secrets(&self, table: &Table) -> Self {
+        let mut next = self.clone();
+        for (name, key) in followed(table, self).filter(|(_, key)| key.kind == Secret::KIND.name) {
+            if let Some((version, secret)) =
+                next.secrets.versions.get_mut(&name).zip(table.get(&key))
+            {
+                *version = Versions::of(secret).current;
+            }
+        }
+        next
+    }
 }
 
 /// Without a list of the masters' secrets: the versions of `before`.

@@ -210,7 +210,7 @@ fn a_label_without_effect_is_named_and_one_that_guards_leaves_the_rule_out() {
         ("0_BACKEND_WEIGHT", "high", 1, "WEIGHT has no effect"),
         ("DEPLOYMENT_GROUP", "a", 1, "DEPLOYMENT_GROUP has no effect"),
         ("7_VHOST", "c.test", 1, "no TCP port with the index 7"),
-        ("0_AUTH", "realm:user:$1$salt$hash", 0, "kind of hash isn't supported"),
+        ("0_AUTH", "realm:user:$y$j9T$salt$hash", 0, "kind of hash isn't supported"),
         ("0_BACKEND_HTTP_OPTIONS", r"http-request deny\n", 0, "may restrict"),
         ("0_BACKEND_NETWORK_ALLOWED_ACL", "office.test", 0, "neither an address"),
         ("0_PATH", "-m reg ^/a", 0, "is no path"),
@@ -220,6 +220,25 @@ fn a_label_without_effect_is_named_and_one_that_guards_leaves_the_rule_out() {
         assert_eq!(spec.gateway_rules().len(), rules, "{label}");
         assert!(spec.label_notes()[0].contains(says), "{:?}", spec.label_notes());
     }
+}
+
+#[test]
+fn an_update_that_is_undone_leaves_the_login_that_it_has_brought() {
+    let mut world = deployed();
+    let mut protected = with_canary(routed("a.test", 3), 10, false);
+    protected.routes[0].login = serde_json::from_value(json!({"secret": "pw"})).unwrap();
+    world.put(protected.clone()).unwrap();
+    world.run_for(MINUTE);
+    let deployment = world.view().deployments[0].plan.id.clone();
+    world.ask(|reply| Input::CancelDeployment {
+        caller: Default::default(),
+        reply,
+        id: deployment,
+        force: false,
+    });
+    world.run_for(MINUTE);
+    assert_eq!(world.view().root.apps[&id("/a")].cmd, routed("a.test", 3).cmd);
+    assert_eq!(routes(&world)[0].rules, protected.routes);
 }
 
 #[test]

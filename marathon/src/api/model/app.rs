@@ -80,6 +80,8 @@ pub(crate) struct AppBody {
     pub(crate) secrets: Option<BTreeMap<String, SecretSource>>,
     /// Free text for tools.
     pub(crate) labels: Option<BTreeMap<String, String>>,
+    /// Whether Meros's own labels go too if `labels` lacks them.
+    pub(crate) replaces_labels: bool,
     /// Field, operator, value.
     pub(crate) constraints: Option<Vec<Vec<String>>>,
     /// What must run before, absolute or relative.
@@ -196,6 +198,7 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         env: fields.optional("env", secrets::variables),
         secrets: fields.optional("secrets", secrets::sources),
         labels: fields.optional("labels", labels),
+        replaces_labels: fields.optional("replaceLabels", boolean).unwrap_or(false),
         constraints: fields.optional("constraints", list(constraint)),
         dependencies: fields.optional("dependencies", list(ids::in_json)),
         fetch: fields.optional("fetch", list(fetch)),

@@ -51,8 +51,13 @@ pub(super) fn create(cx: &Context) -> Page {
 
 pub(super) fn edit(cx: &Context) -> Option<Page> {
     let app = cx.app()?;
+    let mut definition = with_routes(app);
+    // The form shows all labels, so its user means to remove those that are missing.
+    if app.labels.keys().any(|key| key.starts_with("MEROS_")) {
+        definition["replaceLabels"] = true.into();
+    }
     let editor = Editor {
-        definition: with_routes(app),
+        definition,
         existing: Some(app.id.to_string()),
         fields: match app.pod {
             Some(_) => &[],

@@ -24,7 +24,11 @@ pub(super) fn list(cx: &Context) -> Option<Page> {
                     Some(before) => diff::show(&diff::unified(Some(&before), Some(&own))),
                 };
             let restore = match spec.pod {
-                Some(_) => Button::new("Restore", "PUT", replacing_url(spec)).body(own),
+                Some(_) => {
+                    let mut own = own;
+                    own["replaceLabels"] = true.into();
+                    Button::new("Restore", "PUT", replacing_url(spec)).body(own)
+                }
                 None => Button::new("Restore", "PUT", format!("/v2/apps{}", app.id))
                     .body(json!({"version": spec.version})),
             };
@@ -32,7 +36,7 @@ pub(super) fn list(cx: &Context) -> Option<Page> {
             let restore = match spec.gateway_rules() == app.gateway_rules() {
                 true => restore.ask(question),
                 false => restore.warn(format!(
-                    "{question} Its domains and their logins were different then, and return too."
+                    "{question} Its domains and their logins were different then, and return too. None loses its login."
                 )),
             };
             let restore = restore.then(format!("/ui/app?id={}", app.id));

@@ -26,7 +26,7 @@ use crate::api::model::network::{NetworkBody, NetworkMode, NetworkView, network}
 use crate::api::model::persistent_volume::{self, PersistentView, persistent};
 use crate::api::model::{self, extensions, fetch, secrets};
 use crate::api::normalise::{self, AppDefaults};
-use crate::api::{ids, limits, validate};
+use crate::api::{ids, limits, own_labels, validate};
 
 /// Each has a copy of the pod's environment and labels.
 const CONTAINERS_MAX: usize = 64;
@@ -91,6 +91,7 @@ pub(crate) fn pod(at: At<'_>) -> Option<PodBody> {
     let (instances, suspends) = fields.optional("scaling", scaling).unwrap_or_default();
     let mut common = AppBody {
         labels: fields.optional("labels", labels),
+        replaces_labels: fields.optional("replaceLabels", boolean).unwrap_or(false),
         env: fields.optional("environment", environment),
         secrets: fields.optional("secrets", secrets::sources),
         user: fields.optional("user", nonempty_text),
@@ -214,6 +215,7 @@ impl PodBody {
         let mut found = Faults::default();
         let mut base = normalise::blank(&self.id, &volumes, defaults, existing, &mut found);
         base.container = (!volumes.is_empty()).then(|| Container { volumes, ..Container::plain() });
+        base.labels = own_labels::inherited(&self.common, existing);
         let mut spec = normalise::overlay(base, self.common.clone(), &mut found);
         spec.networking =
             normalise::networking::networking(self.networks.clone(), defaults, &mut found)

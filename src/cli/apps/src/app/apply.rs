@@ -17,7 +17,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::Definitions;
-use super::change::{Change, ChangeRequest};
+use super::change::{Change, ChangeRequest, replace_labels};
 
 /// The apps, pods and jobs of files.
 pub struct Workloads {
@@ -125,7 +125,11 @@ pub async fn preview(
     body: &Value,
     locate: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Vec<previews::Change>, Failure> {
-    match api.post(path, Some(body)).await {
+    let mut body = body.clone();
+    if path.starts_with("/v2/") {
+        replace_labels(&mut body);
+    }
+    match api.post(path, Some(&body)).await {
         Ok(Preview { changes }) => Ok(changes),
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {
             Err(failure.hint("this server has no previews; use `meros app deploy`"))

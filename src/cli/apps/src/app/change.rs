@@ -68,6 +68,15 @@ impl ChangeRequest<'_> {
     }
 }
 
+/// Has Marathon remove those of its own labels that a definition lacks, or each of a list. Otherwise it keeps them.
+pub(super) fn replace_labels(body: &mut Value) {
+    match body {
+        Value::Array(definitions) => definitions.iter_mut().for_each(replace_labels),
+        Value::Object(fields) => _ = fields.insert("replaceLabels".to_owned(), true.into()),
+        _ => {}
+    }
+}
+
 impl Change {
     /// For a command without these options.
     pub fn with_defaults(cluster: Cluster, format: Format) -> Self {
@@ -133,7 +142,10 @@ impl Change {
     }
 
     pub async fn make(mut self, request: ChangeRequest<'_>) -> Result<(), Failure> {
-        let ChangeRequest { method, path, body, apps, name_field } = request;
+        let ChangeRequest { method, path, mut body, apps, name_field } = request;
+        if path.contains("partialUpdate=false") {
+            body.iter_mut().for_each(replace_labels);
+        }
         let marathon = Api::marathon(&self.cluster.marathon);
         if self.is_of_files && !self.force {
             self.force = super::deployments::are_held_up(&marathon, &apps).await;

@@ -13,7 +13,7 @@ use meros_proto::time::Timestamp;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use super::change::{Change, ChangeRequest};
+use super::change::{Change, ChangeRequest, replace_labels};
 use super::{apply, removal};
 
 /// The newest first.
@@ -86,13 +86,17 @@ pub(super) async fn roll_back(
     }
     let removed = now.iter().filter(|it| then.iter().all(|kept| kept.id != it.id));
     removal::confirm_data_loss(&change, removed.map(|it| &it.definition))?;
-    let body = Some(if found.kind == Kind::Pod { earlier } else { json!({"version": version}) });
+    let mut body = json!({"version": version});
+    if found.kind == Kind::Pod {
+        body = earlier;
+        replace_labels(&mut body);
+    }
     let apps = then.into_iter().map(|it| it.id).collect();
     change
         .make(ChangeRequest {
             method: Method::PUT,
             path: found.path(),
-            body,
+            body: Some(body),
             apps,
             name_field: &|_| None,
         })
@@ -113,8 +117,9 @@ fn differences(now: &[Found], then: &[Found]) -> Vec<previews::Change> {
                 fields.filter(|(key, value)| !key.starts_with("version") && other[key] != **value);
             differing.map(|(key, value)| format!("{sign}  {key:?}: {value}\n")).collect()
         };
-        let diff = lines('-', &old.definition, &it.definition)
-            + &lines('+', &it.definition, &old.definition);
+        let [before, after] = previews::without_values(Some(&old.definition), Some(&it.definition))
+            .map(Option::unwrap_or_default);
+        let diff = lines('-', &before, &after) + &lines('+', &after, &before);
         (!diff.is_empty()).then(|| previews::Change::new(&it.id, "update", Some(diff)))
     });
     changed.chain(removed).collect()

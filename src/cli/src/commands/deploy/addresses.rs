@@ -19,7 +19,7 @@ pub(super) async fn print(cluster: &Cluster, apps: &[String]) {
     for id in apps {
         let app: Value = marathon.get(&format!("/v2/apps{id}")).await.unwrap_or_default();
         let routed = Routes::of_app(&master, id).await.lines(id);
-        let published = of_ports(&app["app"], !routed.is_empty());
+        let published = of_ports(&app["app"]);
         for line in published.iter().map(|it| format!("{id} is at {}", escape(it))).chain(routed) {
             outln!("{line}");
             is_reachable = true;
@@ -33,8 +33,8 @@ pub(super) async fn print(cluster: &Cluster, apps: &[String]) {
     }
 }
 
-/// The host ports of an app with a domain are for the gateways.
-fn of_ports(app: &Value, has_domain: bool) -> Vec<String> {
+/// Names each port that is open, also beside a domain.
+fn of_ports(app: &Value) -> Vec<String> {
     let Some(task) = items(&app["tasks"]).find(|it| it["state"] == "TASK_RUNNING") else {
         return Vec::new();
     };
@@ -53,9 +53,8 @@ fn of_ports(app: &Value, has_domain: bool) -> Vec<String> {
             (true, false) => "http://",
         };
         let mut ports = Vec::from_iter(ingress_ports(mapping).map(|it| it.to_string()));
-        let is_private = has_domain
-            || mapping["labels"][PRIVATE] == "true"
-            || local_ports(mapping).next().is_some();
+        let is_private =
+            mapping["labels"][PRIVATE] == "true" || local_ports(mapping).next().is_some();
         ports.extend((ports.is_empty() && !is_private).then(|| host_port.to_string()));
         all.extend(ports.iter().map(|port| format!("{scheme}{host}:{port}")));
     }

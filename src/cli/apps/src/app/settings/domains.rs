@@ -38,6 +38,10 @@ pub(super) struct DomainFlags {
     /// Admit only these clients, in place of the earlier list
     #[arg(long, help_heading = HEADING, value_name = "CIDR|all", value_delimiter = ',')]
     domain_allow: Vec<String>,
+    /// Let the port be published or reached at its agent, although that goes around the login and --domain-allow
+    #[arg(long, help_heading = HEADING, value_name = "BOOL", action = clap::ArgAction::Set, num_args = 0..=1,
+        require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    domain_open_port: Option<bool>,
     /// Refuse larger requests; 0: the gateway's default, as for the next two
     #[arg(long, help_heading = HEADING, value_name = "SIZE", value_parser = mebibytes)]
     domain_max_body: Option<f64>,
@@ -100,6 +104,7 @@ impl DomainFlags {
                 [only] if only == "all" => Some(Vec::new()),
                 some => Some(some.iter().map(|it| it.trim().to_owned()).collect()),
             },
+            opens_port: self.domain_open_port,
             max_body_mib: self.domain_max_body,
             max_requests_per_second: self.domain_rate_limit,
             timeout: self.domain_timeout,

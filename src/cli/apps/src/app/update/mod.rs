@@ -4,6 +4,7 @@ mod group;
 mod pod;
 mod typed;
 
+use meros_api::previews;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::found::{Found, Scope};
 use meros_cli_shared::cluster::statuses::Kind;
@@ -18,7 +19,7 @@ use meros_proto::labels::IMAGE;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::change::ChangeRequest;
+use super::change::{ChangeRequest, replace_labels};
 use super::settings::container::{Command, command, host_parts, name_in};
 use super::settings::network::{self, Network, network};
 use super::settings::{PREFERENCE, Settings, preference, resources, warn};
@@ -202,7 +203,10 @@ pub(super) async fn run(scope: Scope, mut flags: Flags) -> Result<(), Failure> {
         }
     };
     if flags.dry_run {
-        flags.change.format.print(&request.body.unwrap_or_default());
+        // A field is sent as a whole, so the request also has the variables that stay.
+        let [_, hidden] = previews::without_values(None, request.body.as_ref());
+        let shown = if flags.change.format.is_data() { request.body } else { hidden };
+        flags.change.format.print(&shown.unwrap_or_default());
         return Ok(());
     }
     let joined = network::needed(&flags.network_add);
@@ -266,9 +270,20 @@ fn keeping_reset_fields<'a>(
 
 impl Flags {
     fn edit(&self, before: Found) -> Result<Edit, Failure> {
-        if before.kind == Kind::Pod {
-            return pod::edit(self, before);
+        let mut edit = match before.kind {
+            Kind::Pod => pod::edit(self, before)?,
+            _ => self.edit_app(before)?,
+        };
+        let mut labels = edit.before.definition["labels"].as_object().into_iter().flatten();
+        if labels
+            .any(|(key, _)| key.starts_with("MEROS_") && edit.draft.get("labels")[key].is_null())
+        {
+            replace_labels(&mut edit.body);
         }
+        Ok(edit)
+    }
+
+    fn edit_app(&self, before: Found) -> Result<Edit, Failure> {
         let mut draft = Draft::of(before.definition.clone());
         let absent = self.apply(&mut draft)?;
         let login = self.settings.apply_login(&mut draft)?;
@@ -295,12 +310,17 @@ impl Flags {
         if let Some(cmd) = &self.cmd {
             draft.set("cmd", cmd.clone(), "--cmd");
         }
+        let before = Draft::of(draft.definition());
         // Removed first, so that something can be removed and added anew in one go.
         let absent = self.removals.apply(draft)?;
         network::change(draft, &self.removals.network_rm, &self.network_add)?;
         let in_one_text = self.args.as_ref().map(|Command(words)| &words[..]);
         let arguments = in_one_text.or(Some(&self.command[..]).filter(|it| !it.is_empty()));
         self.settings.apply(draft, arguments)?;
+        self.removals
+            .domain_rm
+            .iter()
+            .try_for_each(|domain| domain.check_removal(&before, draft))?;
         meros_draft::networks::assign_ports(draft, "--network-add");
         if !self.network_add.is_empty() {
             network::check_ports(draft)?;
