@@ -749,6 +749,7 @@ paths:
       parameters:
         - {name: version, in: query, schema: {type: integer}, description: Only if it has this version}
         - {name: force, in: query, schema: {type: boolean}, description: "Also if it is one of the cluster's own, which have `status.system`. The default is true only for the holder of a master's key. For a volume: also if an app, a pod or a job names it"}
+        - {name: created, in: query, schema: {type: string, enum: [keep, remove, refuse]}, description: "For a token: what becomes of the tokens that it has created. The default is `refuse`, or `keep` with `force`"}
         - {name: purge, in: query, schema: {type: boolean}, description: "For a volume: delete its data now, and not after a day"}
       responses:
         '204': {description: Removed}
@@ -1201,7 +1202,7 @@ components:
   securitySchemes:
     basic: {type: http, scheme: basic}
   parameters:
-    format: {name: format, in: query, schema: {type: integer}, description: 2 includes the state of frameworks}
+    format: {name: format, in: query, schema: {type: integer}, description: Ignored. Masters of 0.4.0 include the state of frameworks only with 2}
     framework_id: {name: framework_id, in: query, required: true, schema: {type: string}, description: A framework's id}
     role: {name: role, in: query, schema: {type: string}, description: Only this role}
     backup: {name: name, in: query, required: true, schema: {type: string}, description: A backup's name}

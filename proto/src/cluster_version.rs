@@ -30,8 +30,6 @@ pub struct Gate {
 pub struct NotFinalized(pub Gate);
 
 impl ClusterVersion {
-    /// The version of release 0.3.0.
-    pub const LAST_AUTOMATIC: Self = Self(5);
     /// The version of the oldest release whose roles work beside this one. A leader raises a lower version to it at
     /// once, so the formats up to this version need no gate.
     pub const OLDEST: Self = Self(6);

@@ -55,7 +55,7 @@ async fn apply_checks_everything_first_and_resets_what_a_file_lacks() {
     assert_eq!(run(&dev.home, "task list -q").await, tasks);
 
     all[0].as_object_mut().expect("an app").remove("env");
-    assert!(apply(&all, "--monitor=0s").await.contains("\n-    \"A\": \"b\"\n"));
+    assert!(apply(&all, "--monitor=0s").await.contains("\n-    \"A\": \"(hidden)\"\n"));
     assert!(dev.marathon.get("/v2/apps/shop/web").await["app"]["env"]["A"].is_null());
     dev.stop().await;
 }

@@ -20,19 +20,8 @@ use super::preview::definition;
 /// The definitions of one request that the plugins are asked about at the same time.
 const AT_ONCE: usize = 8;
 
-/// Puts the plugins' changes into `change`, and then keeps it from opening anything. Returns whether plugins changed it.
+/// Puts the plugins' changes into `change`. Returns whether there were any.
 pub(super) async fn admit(
-    api: &Api,
-    request: &Request,
-    view: &View,
-    change: &mut RootChange,
-) -> Result<bool, ApiError> {
-    let has_changed = ask_plugins(api, request, view, change).await?;
-    super::access::preserve(api, view, change)?;
-    Ok(has_changed)
-}
-
-async fn ask_plugins(
     api: &Api,
     request: &Request,
     view: &View,

@@ -322,6 +322,7 @@ pub(super) async fn from_snapshot_with(
         if Box::pin(admission::admit(api, request, &view, &mut change)).await? {
             check_reach(api, request, &view, &change)?;
         }
+        super::access::preserve(api, &view, &mut change)?;
         Box::pin(super::images::pin(api, &view, &mut change)).await?;
         grants::check(api, &view, &change).await?;
         Box::pin(gateway_ports::check(api, &view, &change)).await?;

@@ -183,9 +183,7 @@ impl ObjectRoutes {
                     let removal = volumes::Removal { version, purges, is_forced };
                     return Ok(self.remove_volume(controller, &key, removal).await?);
                 }
-                // `meros init` and `leave` of release 0.3.0 have a master's key, and don't know the parameter.
-                let is_set_up = Subject::of(&request.caller) == Some(Subject::key_holder());
-                let is_forced = request.query.flag("force", is_set_up);
+                let is_forced = request.query.flag("force", false);
                 if kind.name == Token::KIND.name {
                     let decision = Decision::of(&request, is_forced)?;
                     token_creators::remove(&self.objects, &key, version, is_forced, decision)

@@ -1,6 +1,5 @@
 //! `/networks` and `/networks/why`.
 
-
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

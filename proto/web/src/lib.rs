@@ -33,8 +33,6 @@ mod link;
 pub mod show;
 mod table;
 
-pub mod attention;
-
 mod assets;
 mod changes;
 

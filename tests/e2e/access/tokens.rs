@@ -205,11 +205,15 @@ async fn the_clusters_own_tokens_are_marked_and_go_only_by_force() {
         let ended = run(&home, &master, credential, "token rm marathon-10-0-0-1").await;
         assert!(ended.code == Some(1) && ended.stderr.contains("use --force"), "{ended:?}");
     }
-    // Commands of release 0.3.0 send no parameter. Only `init` and `leave` have the master's key.
     let removal = "DELETE /objects/tokens/batch-10-0-0-1";
     assert_eq!(send(&master.api, &bearer, removal, "").await.0, 409);
     let key = assertions(&home, "master").header(Audience::Master, Subject::key_holder());
-    assert_eq!(send(&master.api, &key.expect("there is a key"), removal, "").await.0, 204);
+    assert_eq!(
+        send(&master.api, &key.expect("there is a key"), &format!("{removal}?force=true"), "")
+            .await
+            .0,
+        204
+    );
 
     let ended = run(&home, &master, Some(&token), "token rm marathon-10-0-0-1 --force").await;
     assert_eq!(ended.code, Some(0), "{ended:?}");

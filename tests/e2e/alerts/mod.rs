@@ -216,17 +216,3 @@ async fn acls_that_hide_tasks_hide_alerts() {
     check(&run(&home, &master.api, &line).await, 1, &["Not authorized"]);
     master.stop().await;
 }
-
-#[tokio::test]
-async fn an_upgrade_that_is_not_finalized_has_no_alerts() {
-    let home = Home::new();
-    let line = ["--work-dir", &home.join("master"), "--registry-version", "5"];
-    let (master, hook) = (Role::start(&home, "master", &line).await, Hook::start(Mode::Takes));
-    for line in [
-        &*format!("alert create a --webhook {}", hook.url()),
-        "alert configure --notify-hosts a.test",
-    ] {
-        check(&run(&home, &master.api, line).await, 1, &["has no alerts", "--finalize"]);
-    }
-    master.stop().await;
-}

@@ -98,9 +98,6 @@ impl Master {
                 demands.update_priorities(&mut cluster);
                 Answer::Done
             }
-            Err(Rejected::TooNew { .. }) => Answer::Refused(Refusal::Conflict(
-                "Priority classes can be set once all masters are upgraded".to_owned(),
-            )),
             Err(rejected) => Answer::Refused(Refusal::Invalid(rejected.to_string())),
         };
         out.effect(Effect::Reply { to: reply, answer });

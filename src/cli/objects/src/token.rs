@@ -1,7 +1,5 @@
 //! `meros token`.
 
-use std::sync::Arc;
-
 use clap::Subcommand;
 use meros_access::api_token;
 use meros_cli_shared::client::addresses::Cluster;
@@ -11,11 +9,8 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::Objects;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_objects::kinds::token::Token;
-use meros_objects::kinds::token_expiry::expiring_tokens;
 use meros_objects::{DEFAULT_NAMESPACE, Grant, Object, Spec};
 use meros_proto::spans;
-use meros_runtime::clock::Clock;
-use meros_web::attention::{Problem, problem};
 use serde_json::json;
 
 /// Subcommands of `meros token`.
@@ -131,15 +126,6 @@ pub async fn run(order: Order) -> Result<(), Failure> {
             Ok(())
         }
     }
-}
-
-/// The tokens that expire soon, as far as the caller may see them.
-pub async fn problems(master: &Api) -> Result<Vec<Problem>, Failure> {
-    let tokens: Vec<Arc<Object>> = master.get("/objects/tokens").await?;
-    let expiring = expiring_tokens(&tokens, Clock::start().now().wall).into_iter();
-    Ok(expiring
-        .map(|(token, it)| problem("token", &token.key.title(), it.state, it.detail))
-        .collect())
 }
 
 /// The name of the token that this command uses, if that is one of the namespace `default`.

@@ -115,3 +115,17 @@ impl Spec for Token {
             .map_err(|it| format!("principal: {it}"))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_sample_keeps_its_holder_and_its_creator() {
+        let sample = include_str!("../../../../../tests/formats/0.5.0/token.json");
+        let object: Object = serde_json::from_str(sample).unwrap();
+        assert_eq!(TokenStatus::deserialize(&object.status).unwrap().principal, "shop/ci");
+        let creator = Creator::deserialize(&object.status["creator"]).unwrap();
+        assert_eq!(creator.token.as_deref(), Some("shop/ann"));
+    }
+}

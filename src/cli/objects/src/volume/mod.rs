@@ -124,7 +124,7 @@ pub async fn run(order: Order) -> Result<(), Failure> {
     }
 }
 
-/// The volumes whose data is on an agent or on its way there, as far as the caller may see them. Earlier masters have none.
+/// The volumes whose data is on an agent or on its way there, as far as the caller may see them.
 pub async fn on_agent(master: &Api, agent: &str) -> Vec<String> {
     let all: Vec<Object> = master.get("/objects/volumes").await.unwrap_or_default();
     let is_there = |it: &Object| it.volume_status().stays_on(agent);
@@ -138,7 +138,7 @@ pub async fn on_agent(master: &Api, agent: &str) -> Vec<String> {
 /// The volumes that an agent has to detach before another one gets them.
 pub async fn attached_to(master: &Api, agent: &str) -> Result<Vec<Object>, Failure> {
     let mut all: Vec<Object> = match master.get("/objects/volumes").await {
-        // A master before 0.3.0.
+        // A master of Mesos.
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Vec::new(),
         answer => answer?,
     };

@@ -180,7 +180,7 @@ async fn until_usable(volumes: &Objects, key: &Key) -> Result<(), Failure> {
     let usable = volumes.until(&key.name, |it| (!it.volume_status().reinstating).then_some(()));
     tokio::time::timeout(AGENT_WAIT_MAX, usable).await.map_err(|_| {
         Failure::new(format!("the agent of the {key} has not taken it out of the trash yet"))
-            .hint("it does so once it is connected, and has release 0.4.0 or later")
+            .hint("it does so once it is connected")
     })?
 }
 

@@ -1,6 +1,4 @@
 //! Finds the cluster's hosts, and asks each agent what its host runs.
-//!
-//! It reads only routes that a leader of release 0.3.0 has too.
 
 use std::collections::BTreeSet;
 
@@ -111,7 +109,7 @@ impl Host {
     }
 }
 
-/// `None` if the agent takes no orders: it runs release 0.3.0, or was set up by hand.
+/// `None` if the agent takes no orders: it was set up by hand, or is of a release that is refused.
 pub(super) async fn installation_of(agent: &Agent) -> Result<Option<Installation>, Failure> {
     let lacking = [StatusCode::NOT_FOUND, StatusCode::NOT_IMPLEMENTED];
     match agent.api().get(PATH).await {

@@ -63,8 +63,8 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.cluster.master);
     if flags.finalize {
         status::finalize(&master, flags.force).await?;
-    } else if !flags.status && !rollout::run(&master, &flags).await? {
-        return Ok(());
+    } else if !flags.status {
+        rollout::run(&master, &flags).await?;
     }
     status::show(&master, &flags).await
 }

@@ -39,8 +39,7 @@ struct Rollout<'a> {
     hosts: &'a [Host],
 }
 
-/// Returns whether the leading master can show the upgrade's status afterwards.
-pub(super) async fn run(master: &Api, flags: &Flags) -> Result<bool, Failure> {
+pub(super) async fn run(master: &Api, flags: &Flags) -> Result<(), Failure> {
     if !flags.backup_dir.is_dir() {
         let what = format!("{} isn't a folder", flags.backup_dir.display());
         return Err(Failure::new(what).hint("--backup-dir names another one"));
@@ -268,19 +267,19 @@ impl Rollout<'_> {
     }
 
     /// Has the leader confirm that no process is left, which also covers gateways and frameworks on other hosts.
-    async fn confirm(&self) -> Result<bool, Failure> {
+    async fn confirm(&self) -> Result<(), Failure> {
         let confirmed = async || {
             self.require_whole().await?;
-            let Some(upgrade) = status::read(self.master).await? else { return Ok(false) };
+            let upgrade = status::read(self.master).await?;
             match upgrade.pending.first().filter(|_| !self.flags.force) {
-                None => Ok(true),
+                None => Ok(()),
                 Some(it) => Err(Failure::new(format!("{} {} {}", it.role, it.name, it.reason))
                     .hint("upgrade its host with `meros upgrade-host` or by hand; `meros upgrade --status` lists all")),
             }
         };
-        let has_status = until(self.flags.timeout, confirmed).await?;
+        until(self.flags.timeout, confirmed).await?;
         errln!("The cluster runs release {}.", escape(self.release));
-        Ok(has_status)
+        Ok(())
     }
 }
 

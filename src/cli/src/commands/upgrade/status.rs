@@ -5,7 +5,7 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::table::Table;
-use meros_proto::cluster_version::ClusterVersion;
+use meros_proto::versions;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::json;
 
@@ -18,7 +18,7 @@ pub(super) async fn finalize(master: &Api, force: bool) -> Result<(), Failure> {
 }
 
 pub(super) async fn show(master: &Api, flags: &Flags) -> Result<(), Failure> {
-    let (mut upgrade, format) = (read(master).await?.ok_or_else(too_old)?, flags.format);
+    let (mut upgrade, format) = (read(master).await?, flags.format);
     if flags.status && upgrade.pending.is_empty() {
         upgrade.pending = of_another_build(master).await;
     }
@@ -47,27 +47,18 @@ async fn of_another_build(master: &Api) -> Vec<Pending> {
         .collect()
 }
 
-/// `None` if the leading master runs a release before 0.4.0.
-pub(super) async fn read(master: &Api) -> Result<Option<Upgrade>, Failure> {
-    match master.get("/masters/upgrade").await {
-        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(None),
-        read => read.map(Some),
-    }
+pub(super) async fn read(master: &Api) -> Result<Upgrade, Failure> {
+    master.get("/masters/upgrade").await.map_err(explain)
 }
 
 /// The version that decides which formats the cluster's roles store.
 pub async fn cluster_version(master: &Api) -> Result<u32, Failure> {
-    Ok(read(master).await?.map_or(ClusterVersion::LAST_AUTOMATIC.0, |it| it.version))
-}
-
-fn too_old() -> Failure {
-    Failure::new("the leading master runs a release before 0.4.0")
-        .hint("upgrade the masters first, with `meros upgrade`")
+    Ok(read(master).await?.version)
 }
 
 fn explain(failure: Failure) -> Failure {
     if failure.has_status(StatusCode::NOT_FOUND) {
-        too_old()
+        Failure::new(versions::too_old("the leading master's release"))
     } else if failure.has_status(StatusCode::CONFLICT) {
         failure.hint("`meros upgrade --status` lists them; --force waits only for the masters")
     } else {

@@ -241,16 +241,6 @@ impl Rule {
         self.login.as_ref().is_some_and(|it| !it.users.is_empty())
     }
 
-    /// Whether it has something that release 0.3.0 doesn't know.
-    pub fn has_site_options(&self) -> bool {
-        self.login.is_some()
-            || self.compress
-            || self.maintenance
-            || !(self.request_headers.is_empty() && self.response_headers.is_empty())
-            || [&self.redirect_to, &self.maintenance_page, &self.error_page] != [""; 3]
-            || self.domains.iter().any(|it| it == ALL_NAMES)
-    }
-
     /// Checks what the type doesn't.
     ///
     /// # Errors

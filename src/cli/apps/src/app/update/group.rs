@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{ChangeRequest, Edit, Flags, Found, Kind};
 
 /// The route that takes pods beside apps.
-pub(super) const WITH_PODS: &str = "/v2/members";
+const WITH_PODS: &str = "/v2/members";
 
 /// # Errors
 /// The group is empty, or one member can't have an option.

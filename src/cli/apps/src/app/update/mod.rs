@@ -16,7 +16,7 @@ use meros_draft::ports::{Published, published};
 use meros_draft::{Draft, Mistake, configs, mounts, secrets};
 use meros_proto::image_name::ImageName;
 use meros_proto::labels::IMAGE;
-use meros_sdk::http::{Method, StatusCode};
+use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
 use super::change::{ChangeRequest, replace_labels};
@@ -215,17 +215,13 @@ pub(super) async fn run(scope: Scope, mut flags: Flags) -> Result<(), Failure> {
     for login in edits.iter().filter_map(|it| it.login.as_ref()) {
         login.store(&flags.change.cluster.master).await?;
     }
-    let is_new_route = request.path == group::WITH_PODS;
     let made = change.make(ChangeRequest { name_field: &name_field, ..request }).await;
     if made.is_err() && edits.iter().any(|edit| edit.login.is_some()) {
         let how = "this login has replaced any earlier one, also for a rollback; if the old image \
             needs another, send that one again";
         warn(registry_auth::OPTION, how);
     }
-    made.map_err(|failure| match is_new_route && failure.has_status(StatusCode::NOT_FOUND) {
-        true => failure.hint("a group with pods needs a Marathon of Meros 0.3.0 or later"),
-        false => failure,
-    })
+    made
 }
 
 /// The first option that finds nothing to remove in any of `edits`.
