@@ -163,8 +163,8 @@ async fn apps_pods_and_jobs_get_variables_and_files() {
     cluster.succeeds("app update web --monitor 0s --config-rm motd").await;
     cluster.task_that_prints("web", "second second 400").await;
     cluster.store("secret update db", "third").await;
-    cluster.task_that_prints("web", "third third 400").await;
     settled(&cluster.marathon.api, "web", 4).await;
+    cluster.task_that_prints("web", "third third 400").await;
     cluster.succeeds("app rollback web --monitor 0s").await;
     cluster.task_that_prints("web", "third thirdbye 400").await;
     cluster.succeeds("app update web --monitor 0s --config-rm motd").await;

@@ -197,7 +197,8 @@ async fn two_apps_under_one_domain_have_a_cookie_each() {
         assert_eq!(reply.header("got-cookie"), "own=1");
         chosen.push(reply.source());
     }
-    assert_eq!((jar.len(), &chosen), (2, &chosen[..2].repeat(5)));
+    assert_eq!(jar.len(), 2);
+    assert!(chosen.chunks(2).all(|pair| pair == &chosen[..2]), "{chosen:?}");
 }
 
 #[tokio::test]
