@@ -15,7 +15,6 @@ use crate::demand::{Cluster, DemandReport, Demands, UnmetDemand};
 use crate::explain::Explanation;
 use crate::input::ReplyTo;
 use crate::output::{Answer, Effect, Refusal};
-use crate::registry::Rejected;
 use crate::registry::ops::PriorityClassSet;
 use crate::{Master, Out};
 
