@@ -38,6 +38,8 @@ pub(crate) struct Volumes {
     deletions: Vec<(String, String)>,
     /// Releases on their way, which may outlast their agent: a volume's name and id, a claim's number, and the arrival.
     releases: Vec<(String, String, u64, Time)>,
+    /// The names of removed volumes, the identities that a user gives up for each, and when.
+    acceptances: Vec<(String, Vec<String>, Time)>,
     rounds: Vec<moves::Round>,
     /// The last write that each copy has; 0 if it is empty.
     disks: BTreeMap<Location, u64>,
@@ -61,6 +63,7 @@ impl World {
         }
         if leader.is_some() {
             volumes.end_claims(kernel);
+            volumes.accept_replacements(kernel.now());
         }
         for agent in agents.iter_mut() {
             if is_connected(kernel, agent.node) && is_quick(kernel) {

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use meros_marathon_core::apps::{Container, NamedVolume, RunSpec, Volume, VolumeSource};
+use meros_objects::kinds::volume::Status;
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 use serde_json::json;
 
-use super::Volumes;
+use super::{Volumes, later};
+use crate::clock::Time;
 use crate::kernel::Kernel;
 use crate::world::World;
 
@@ -60,9 +62,22 @@ impl Volumes {
         if self.statuses[name].claims.is_empty() {
             kernel.counts.add("a named volume was removed");
             self.cancel_move(kernel, name);
-            self.deletions
-                .extend(self.statuses.remove(name).and_then(|it| Some((it.agent?.disk, it.id))));
+            let removed = self.statuses.remove(name).expect("it was read above");
+            let identities =
+                [removed.replaces.clone(), vec![removed.identity().to_owned()]].concat();
+            self.acceptances.push((name.to_owned(), identities, later(kernel)));
+            self.deletions.extend(removed.agent.map(|home| (home.disk, removed.id)));
             self.watch.record_removal(name);
+        }
+    }
+
+    /// As `meros volume accept`: apps and jobs that remember a removed volume wait for it.
+    pub(super) fn accept_replacements(&mut self, now: Time) {
+        let due = Vec::from_iter(self.acceptances.extract_if(.., |(.., at)| *at <= now));
+        for (name, identities, _) in due {
+            let empty = Status { id: self.new_id(), ..Status::default() };
+            let status = self.statuses.entry(name).or_insert(empty);
+            identities.iter().for_each(|identity| status.accept_in_place_of(identity));
         }
     }
 }
