@@ -122,7 +122,7 @@ pub(super) fn is_absent(agent: &Agent) -> bool {
     meros_api::agents::is_absent(&agent.state().to_string())
 }
 
-pub(super) async fn release_of(api: &Api) -> String {
+async fn release_of(api: &Api) -> String {
     api.release().await.unwrap_or_else(|| "?".to_owned())
 }
 
