@@ -13,7 +13,6 @@ use crate::allocator::RoleExplanation;
 use crate::arena::{AgentIx, FrameworkIx};
 use crate::demand::{DemandExplanation, HoldExplanation, Preemption};
 use crate::frameworks::refusals::RefusedCall;
-use crate::offers::Attention;
 use crate::output::{Answer, Refusal};
 
 /// A framework isn't named for a younger offer.
@@ -67,8 +66,7 @@ impl Master {
             framework: id.clone(),
             name: Arc::clone(&framework.spec.name),
             offers: framework.offers.len(),
-            is_silent: framework.stream().is_some()
-                && !matches!(framework.attention, Attention::Answering(_)),
+            is_silent: framework.stream().is_some() && self.has_stopped_answering(now, index),
             holders: self.offer_holders(now, index),
             agents: named.collect(),
             roles,

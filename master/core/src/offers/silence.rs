@@ -83,6 +83,14 @@ impl Master {
         }
     }
 
+    /// Whether a framework has stopped answering, also if nobody has wanted its offers yet.
+    pub(crate) fn has_stopped_answering(&self, now: Now, index: FrameworkIx) -> bool {
+        self.frameworks.all.get(index).is_some_and(|framework| match framework.attention {
+            Attention::Answering(_) => self.answer_due(index).is_some_and(|due| due <= now.mono),
+            Attention::Paused | Attention::OnTrial => true,
+        })
+    }
+
     /// Whether another framework would be offered these resources if they were free.
     fn is_offer_wanted(&self, now: Now, number: u64) -> bool {
         self.offers.get(number).is_some_and(|live| {

@@ -31,7 +31,7 @@ pub(crate) async fn run(name: &str, only: Option<&str>, listing: &Listing) -> Re
     outln!("{} has {} offers to answer", escape(&explanation.name), explanation.offers);
     if explanation.silent {
         outln!(
-            "it has stopped answering offers, so it gets only brief ones until it answers or revives"
+            "it has stopped answering offers, so it loses those that others want until it answers or revives"
         );
     }
     for role in explanation.roles.iter().filter(|_| !explanation.silent) {
