@@ -101,14 +101,14 @@ async fn the_example_job_goes_through_all_verbs() {
         (&["run", "report", "--", "draft"], "Z draft"),
         (&["logs", "report"], "report for 20"),
         (&["suspend", "report"], "suspended"),
-        (&["retry", "rep"], "started run 2 of report"),
+        (&["retry", "report"], "started run 2 of report"),
         (&["why", "report"], "the job is suspended"),
         (&["stop", "report"], "stopping run 2"),
         (&["resume", "report"], "resumed"),
         (&["history", "report"], "a user stopped it"),
         (&["show", "report"], "\"successes\": 1"),
         (&["list"], "report  native  stopped"),
-        (&["remove", "rep", "--yes"], "removed"),
+        (&["remove", "report"], "removed"),
         (&["list"], "no jobs"),
     ] {
         let ended = job(&dev, &batch, arguments).await;
@@ -141,7 +141,7 @@ async fn a_run_on_every_agent_names_the_quota_that_it_waits_for() {
         &["job", "--batch", &batch.address(), "run", "--every-agent", "--", "true"],
     );
     run.logs("2 agents are not offered: the role has reached its quota limit").await;
-    quota("cpus:999").await;
+    quota("cpus:999;mem:none").await;
     assert_eq!(run.ended().await.code, Some(0));
     let attempts = &batch.api.get("/v1/batch/runs/1").await["attempts"];
     assert!(

@@ -99,7 +99,7 @@ async fn pods_and_groups_take_the_verbs_of_apps() {
     }
     let page = dev.master.send(Method::GET, "/ui/tasks?q=/shop/web", "").await.text;
     assert!(page.contains(&tasks[0]) && !page.contains("shop_db"), "{page}");
-    refused(&dev, &format!("app rm {short}"), "is short for /shop/web").await;
+    refused(&dev, &format!("app rm {short}"), "means /shop/web\nerror: nothing was changed").await;
     run(&dev.home, &format!("task kill --scale {short}")).await;
     prints(&dev, "deployments", &["no deployments"]).await;
     assert_eq!(ids(&running(&dev.marathon, "shop/web", 1).await), tasks[1..]);

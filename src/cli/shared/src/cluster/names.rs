@@ -42,7 +42,11 @@ pub fn find_to_change<T>(
 /// The one of `names` that `wanted` is short for. The first of them is a generated id.
 fn shortened<'a>(wanted: &str, names: &[&'a str]) -> Option<&'a str> {
     let is_id = wanted.len() >= ID_PREFIX_MIN && names.first()?.starts_with(wanted);
-    if is_id || names.iter().any(|name| name.eq_ignore_ascii_case(wanted)) {
+    let is_whole = |name: &&str| {
+        let is_its_group = name.strip_prefix(wanted).is_some_and(|rest| rest.starts_with('/'));
+        is_its_group || name.eq_ignore_ascii_case(wanted)
+    };
+    if is_id || names.iter().any(is_whole) {
         return None;
     }
     names.iter().copied().find(|name| is_prefix(wanted, name))
@@ -91,11 +95,13 @@ mod tests {
 
     #[test]
     fn a_name_is_short_unless_it_is_whole_or_much_of_an_id() {
-        let names = ["db3f09c2-77aa", "S1", "db-west"];
+        let names = ["db3f09c2-77aa", "S1", "db-west", "shop/db"];
         for (wanted, whole) in [
             ("s1", None),
             ("db-west", None),
             ("db3f09c2", None),
+            ("shop", None),
+            ("shop/d", Some("shop/db")),
             ("db3", Some("db3f09c2-77aa")),
             ("db-", Some("db-west")),
         ] {

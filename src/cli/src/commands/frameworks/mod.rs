@@ -9,6 +9,7 @@ use clap::Subcommand;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::Agents;
 use meros_cli_shared::cluster::frameworks::{Framework, Frameworks, find};
+use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::facts;
@@ -86,7 +87,8 @@ async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Res
     let all: Value = master.get("/frameworks").await?;
     let found = find(&all, wanted)?;
     let (id, name) = (&found["id"], found["name"].as_str().unwrap_or_default());
-    if id != wanted {
+    // The masters append its namespace to the name of a member's framework.
+    if id != wanted && name != meros_namespaces::framework_name(wanted, namespace::name()) {
         confirmation.change_by_short_name(wanted, name)?;
     }
     let tasks = items(&found["tasks"]).len();
