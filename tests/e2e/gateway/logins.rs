@@ -197,7 +197,7 @@ async fn a_site_asks_for_its_password_after_ordinary_changes() {
     site.admin("route update further --domain c.test --domain d.test --to wiki").await;
     is_protected("http://d.test").await;
     is_protected("http://c.test").await;
-    site.admin("route update further --domain c.test --to wiki --login none").await;
+    site.admin("route update further --login none").await;
     answers("http://c.test", "wiki\n200").await;
     site.admin("route remove further").await;
 

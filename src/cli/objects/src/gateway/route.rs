@@ -23,7 +23,7 @@ pub enum Order {
     List(List),
     /// Show a route with its rules and problems
     Show(Show),
-    /// Create or replace a route. Without --domain, only its apps and weights change. A login and --allow stay
+    /// Create or replace a route. Without --domain, its rules stay. A login and --allow stay
     /// until `--login none` and `--allow all` remove them
     #[command(visible_alias = "update")]
     Create(Box<Create>),
@@ -36,7 +36,7 @@ pub struct Create {
     /// Its name
     name: String,
     /// An app that gets the requests, with a weight of 0 to 1000. Can be repeated
-    #[arg(long = "to", required_unless_present = "redirect_to", value_name = "APP[=WEIGHT]", value_delimiter = ',', value_parser = parse_backend)]
+    #[arg(long = "to", required_unless_present_any = ["redirect_to", "login", "allow"], value_name = "APP[=WEIGHT]", value_delimiter = ',', value_parser = parse_backend)]
     backends: Vec<Backend>,
     /// --to names tasks of this framework, or with a leading / the apps of another Marathon
     #[arg(long, value_name = "NAME", default_value = "marathon")]
@@ -47,8 +47,7 @@ pub struct Create {
     place: Place,
 }
 
-#[derive(Debug, clap::Args)]
-#[group(requires = "domains")]
+#[derive(Debug, Default, PartialEq, clap::Args)]
 struct RuleFlags {
     /// A domain, *.DOMAIN, or * for all other names. Can be repeated
     #[arg(long = "domain", value_name = "DOMAIN", value_delimiter = ',', value_parser = domain::parse)]
@@ -95,6 +94,17 @@ struct RuleFlags {
     /// Compress answers with text
     #[arg(long)]
     compress: bool,
+}
+
+impl RuleFlags {
+    /// Whether no option is given but `--login none` and `--allow all`.
+    fn only_removes_protection(&self) -> bool {
+        let only = |values: &[String], word: &str| {
+            Vec::from_iter(values.iter().filter(|value| *value == word).cloned())
+        };
+        let (login, allow) = (only(&self.login, "none"), only(&self.allow, "all"));
+        *self == Self { login, allow, ..Self::default() }
+    }
 }
 
 pub async fn run(order: Order) -> Result<(), Failure> {
@@ -178,20 +188,26 @@ async fn create(
         return Err(Failure::new(why).hint("change the app, or choose another name"));
     }
     let (removes_login, allows_all) = (rule.login == ["none"], rule.allow == ["all"]);
+    let stored = old.spec::<Route>().unwrap_or_default();
+    if backends.is_empty() && rule.redirect_to.is_none() {
+        backends = stored.backends;
+    }
     let rules = match rule.domains.is_empty() {
-        true => {
-            old.spec::<Route>().ok_or_else(|| Failure::new("a new route needs --domain"))?.rules
-        }
+        true if old.version == 0 => return Err(Failure::new("a new route needs --domain")),
+        true if rule.only_removes_protection() => stored.rules,
+        true => return Err(Failure::new("these options make a new rule, which needs --domain")),
         false => vec![rule.into()],
     };
     let spec = Route { owner: String::new(), rules, backends };
     let mut body = json!({"version": old.version, "labels": old.labels, "spec": spec});
-    // The masters keep these two unless the rule names them.
-    if removes_login {
-        body["spec"]["rules"][0]["login"] = Value::Null;
-    }
-    if allows_all {
-        body["spec"]["rules"][0]["allow"] = json!([]);
+    // The masters keep these two unless a rule names them.
+    for rule in body["spec"]["rules"].as_array_mut().into_iter().flatten() {
+        if removes_login {
+            rule["login"] = Value::Null;
+        }
+        if allows_all {
+            rule["allow"] = json!([]);
+        }
     }
     routes.put(&name, &body).await?;
     outln!("route {name} is {}", if old.version == 0 { "created" } else { "changed" });
