@@ -184,7 +184,24 @@ async fn a_login_is_refused_beside_a_published_port_and_outlasts_the_labels_of_m
     let (status, answer) = client.send("PATCH", APP, &routes).await;
     assert!(status == 422 && answer.contains("the published port 8000"), "{answer}");
 
+    let with_privacy = |value: &str| {
+        let labels = json!({"MEROS_PUBLISH": "8000", "MEROS_PRIVATE": value});
+        let port = json!({"containerPort": 80, "hostPort": 0, "labels": labels});
+        with(original(json!([port])), routes.clone())
+    };
+    client.change("PUT", APP, &with_privacy("false")).await;
+    let (status, answer) = client.send("PUT", APP, &with_privacy("true")).await;
+    assert!(status == 422 && answer.contains("the published port 8000"), "{answer}");
+    client.change("DELETE", GROUP, &json!({})).await;
+
+    let open = json!({"cmd": "serve", "instances": 0, "labels": {"HAPROXY_0_VHOST": "old.test"}});
+    client.change("PUT", APP, &open).await;
+    let open_version = json!({"version": client.app().await["version"]});
     let labels = json!({"HAPROXY_0_VHOST": "old.test", "HAPROXY_0_AUTH": "Old:dan:$6$salt$hash"});
+    client.change("PUT", APP, &json!({"labels": labels})).await;
+    let (status, answer) = client.send("PUT", APP, &open_version).await;
+    assert!(status == 422 && answer.contains("lacks the HAPROXY labels"), "{answer}");
+
     let app = json!({"cmd": "serve", "instances": 0, "labels": labels, "routes": [{"domains": ["a.test"]}]});
     client.change("PUT", REPLACE, &app).await;
     client.change("PUT", APP, &json!({"labels": {}})).await;

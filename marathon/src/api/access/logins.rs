@@ -57,6 +57,23 @@ pub(super) fn keep(
     Ok(())
 }
 
+/// marathon-lb's labels are the user's, so they aren't carried into an earlier version.
+///
+/// # Errors
+/// The `earlier` version has domains in such labels, without the protection that `stored` has there.
+pub(super) fn check_return(earlier: &RunSpec, stored: &RunSpec) -> Result<(), ApiError> {
+    let has_labelled_domains = earlier.gateway_rules().len() > earlier.routes.len();
+    if has_labelled_domains && has_protecting_labels(stored) && !has_protecting_labels(earlier) {
+        let why = format!(
+            "that version of {} lacks the HAPROXY labels that protect its domains now. Send it with those \
+             labels, or remove them first",
+            stored.id
+        );
+        return Err(ApiError::invalid("/labels", why));
+    }
+    Ok(())
+}
+
 /// Whether marathon-lb's labels protect a port. They also cover its `routes`, which may outlast them.
 fn has_protecting_labels(spec: &RunSpec) -> bool {
     spec.gateway_rules().iter().skip(spec.routes.len()).any(Rule::is_protected)

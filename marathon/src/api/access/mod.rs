@@ -25,7 +25,12 @@ pub(super) fn preserve(api: &Api, view: &View, change: &mut RootChange) -> Resul
         RootChange::PutApps(puts) | RootChange::PreviewApps(puts) => {
             Vec::from_iter(puts.iter_mut().map(|put| &mut put.spec))
         }
-        RootChange::RestoreApp(put) => vec![&mut put.spec],
+        RootChange::RestoreApp(put) => {
+            if let Some(stored) = view.root.apps.get(&put.spec.id) {
+                logins::check_return(&put.spec, stored)?;
+            }
+            vec![&mut put.spec]
+        }
         RootChange::PutGroup(put) => put.apps.values_mut().collect(),
         _ => return Ok(()),
     };

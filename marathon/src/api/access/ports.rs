@@ -64,7 +64,9 @@ pub(super) fn close(spec: &mut Arc<RunSpec>, stored: Option<&RunSpec>) -> Result
                 .iter()
                 .filter(|old| is_same(&old.port) && was_protected.contains(&old.port)),
         );
-        let known = BTreeSet::from_iter(earlier.iter().flat_map(|old| old.openings()));
+        // A way that was open on request goes with that request.
+        let unasked = earlier.iter().filter(|old| old.privacy() != Some("false"));
+        let known = BTreeSet::from_iter(unasked.flat_map(|old| old.openings()));
         for opening in listener.openings() {
             let can_be_closed =
                 opening == Opening::AnyHostPort && spec.pod.is_none() && !has_lost_rules;
