@@ -126,6 +126,13 @@ impl<'a> Password<'a> {
         let parts = parts.filter(|it| !it.0.ends_with(' ') && !it.1.starts_with(' '));
         let (_, password) =
             parts.ok_or("write it as USER:PASSWORD, without blanks at the colon")?;
+        // nginx allows a comment as a third field. No hash has a colon, but a clear password may.
+        if let Some((hash, comment)) = password.split_once(':')
+            && (hash.starts_with('$') || hash.starts_with("{SHA}"))
+            && let hashed @ Self::Hashed(_) = Self::parse(&line[..line.len() - comment.len() - 1])?
+        {
+            return Ok(hashed);
+        }
         let at_most = |number: &str, most: u32| match number.parse::<u32>() {
             Ok(number) if number <= most => Ok(Self::Hashed(line)),
             _ => Err(format!("its hash takes too long to check; use a cost of at most {most}")),
@@ -138,7 +145,7 @@ impl<'a> Password<'a> {
             }
             ["", _, _, _, ..] => Err(format!("this kind of hash isn't supported; {HASH_HINT}")),
             _ if password.starts_with("{SHA}") => Ok(Self::Hashed(line)),
-            _ if password.starts_with("{SSHA}") => {
+            _ if password.starts_with("{SSHA}") || password.starts_with("{PLAIN}") => {
                 Err(format!("this kind of hash isn't supported; {HASH_HINT}"))
             }
             _ if looks_like_des_crypt(password) => Err(format!(
@@ -189,7 +196,12 @@ mod tests {
             assert_eq!(read_passwords(line), Ok(vec![Password::Hashed(line)]));
         }
         assert_eq!(read_passwords("a:Correcthorses"), Ok(vec![Password::Clear("a:Correcthorses")]));
-        let unsupported = ["a:$y$j9T$salt$hash", "a:{SSHA}x", "a:abJnggxhB/yWI"];
+        let commented = read_passwords("a:$1$salt$hash:Ann: Smith\nb:$5:word");
+        assert_eq!(
+            commented,
+            Ok(vec![Password::Hashed("a:$1$salt$hash"), Password::Clear("b:$5:word")])
+        );
+        let unsupported = ["a:$y$j9T$salt$hash", "a:{SSHA}x", "a:{PLAIN}x", "a:abJnggxhB/yWI"];
         for line in unsupported.into_iter().chain(["a:$2y$31$x", "a:$6$rounds=9999999$a$b", "a:"]) {
             let refusal = read_passwords(&format!("ann:right\n{line}")).unwrap_err();
             assert!(refusal.starts_with("line 2: "), "{refusal}");
