@@ -186,6 +186,7 @@ test("a new token opens a site that is only for members", async () => {
   await sees(page, "Health checks");
   await prints("meros app update shop/web --domain-compress", "shop.test");
   await page.getByLabel("Only for signed-in users").check();
+  await page.getByLabel("Published as").fill("");
   await press(page, "Save");
   await sees(page, "changed elsewhere");
   page.once("dialog", (leaving) => leaving.accept());

@@ -100,7 +100,7 @@ async fn an_agent_with_invalid_messages_is_disconnected_and_logged() {
         // A pong before the hello.
         (b"\x22\x02\x08\x01", "its first message was not a hello"),
         // A hello for versions 90 to 99 of the protocol.
-        (b"\x0a\x04\x08\x5a\x10\x63", "it speaks protocol versions 90 to 99"),
+        (b"\x0a\x04\x08\x5a\x10\x63", "the protocol versions 90 to 99 don't overlap"),
     ] {
         let mut stream = TcpStream::connect(master).await.expect("it listens");
         stream.write_all(&agent_link(message)).await.expect("it is read");
