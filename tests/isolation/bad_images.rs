@@ -165,10 +165,11 @@ async fn a_full_disk_fails_the_pull_and_not_the_agent() {
         "public:a: the disk of the image store is full",
     );
     leave(76);
-    assert_contains(
-        &host.run(&large, "true").await,
-        "layer 2: \"zeros\": the disk of the image store is full",
-    );
+    // Both layers are unpacked at once, so the first may still be writing when the second has filled the disk.
+    let failure = host.run(&large, "true").await;
+    let places = ["layer 2: \"zeros\"", "layer 1: \""];
+    assert!(places.iter().any(|place| failure.contains(place)), "{failure}");
+    assert_contains(&failure, "\": the disk of the image store is full");
     assert_eq!(shell(&format!("ls {disk}/images/*/layers")), "");
     leave(110);
     assert_eq!(host.run(&large, "echo ran").await, "ran");
