@@ -34,7 +34,7 @@ impl ClusterVersion {
     /// once, so the formats up to this version need no gate.
     pub const OLDEST: Self = Self(6);
     /// The version of this release.
-    pub const LATEST: Self = Self(6);
+    pub const LATEST: Self = Self(7);
 
     /// Whether a cluster of this version may store what `gate` stands for.
     pub fn allows(self, gate: Gate) -> bool {
@@ -56,8 +56,33 @@ impl ClusterVersion {
 }
 
 impl Gate {
+    /// Instances keep the files of their images' `VOLUME`s, and stay with their host paths.
+    pub const KEPT_STATE: Self = Self::of_version_7("protection of data outside named volumes");
+    /// The trash also takes Marathon's persistent volumes.
+    pub const TRASH_FOR_ALL_STATE: Self = Self::of_version_7("trash for persistent volumes");
+    /// A backup holds one instant, and says so if it doesn't or is on its volume's host.
+    pub const JUDGED_BACKUPS: Self = Self::of_version_7("backups that hold one instant");
+    /// An update keeps the old instance until the new one listens.
+    pub const LISTENING_UPDATES: Self =
+        Self::of_version_7("updates that wait until the new instance listens");
+    /// The instances of dead hosts are replaced, unless the admin has turned that off.
+    pub const DEAD_HOSTS: Self = Self::of_version_7("replacement of dead hosts by default");
+    /// Quotas are enforced on tasks that start from now on, unless the admin has turned that off.
+    pub const ENFORCED_QUOTAS: Self = Self::of_version_7("enforcement of quotas by default");
+
     /// Each gate is a public constant of this type, and is listed here.
-    const ALL: &[Self] = &[];
+    const ALL: &[Self] = &[
+        Self::KEPT_STATE,
+        Self::TRASH_FOR_ALL_STATE,
+        Self::JUDGED_BACKUPS,
+        Self::LISTENING_UPDATES,
+        Self::DEAD_HOSTS,
+        Self::ENFORCED_QUOTAS,
+    ];
+
+    const fn of_version_7(description: &'static str) -> Self {
+        Self { since: ClusterVersion(7), description }
+    }
 }
 
 #[cfg(test)]
