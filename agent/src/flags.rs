@@ -155,8 +155,14 @@ pub struct Flags {
     #[arg(long, env = "MEROS_VOLUME_PLUGINS_DIR", value_name = "DIR")]
     pub volume_plugins_dir: Option<PathBuf>,
 
-    /// Offer the GPUs that the CDI files in these folders describe, such as /etc/cdi,/var/run/cdi.
-    #[arg(long, env = "MEROS_CDI_DIRS", value_name = "DIRS", value_delimiter = ',')]
+    /// Offer the GPUs that the CDI files in these folders describe.
+    #[arg(
+        long,
+        env = "MEROS_CDI_DIRS",
+        value_name = "DIRS",
+        value_delimiter = ',',
+        default_value = "/etc/cdi,/var/run/cdi"
+    )]
     pub cdi_dirs: Vec<PathBuf>,
 
     /// Don't put tasks into cgroups, also where the host would let us: nothing limits them then.

@@ -29,7 +29,7 @@ use crate::log::AgentLog;
 /// What may have changed since the agent was admitted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum ReconfigurationPolicy {
-    /// Nothing.
+    /// Nothing, except that an agent without GPUs may have some.
     #[default]
     Equal,
     /// It may have more resources, more attributes, and a domain where it had none.
@@ -91,6 +91,8 @@ impl Description {
             self.resources.iter().filter(|it| !may_go(it.name())).cloned().collect();
         let fits = match additive {
             true => now.resources.contains(&before),
+            // The agent finds GPUs by itself, so it may gain them without a change of its flags.
+            false if before.gpus().is_zero() => without_gpus(&now.resources) == before,
             false => now.resources == before,
         };
         if !fits {
@@ -98,11 +100,11 @@ impl Description {
             return Some(format!("--resources were {before}, and are {now}"));
         }
         let fits = match additive {
-            true => {
-                let mut lost = self.attributes.difference(&now.attributes);
-                lost.all(|it| it.starts_with("gpu_model:") || it.starts_with("gpu_memory:"))
+            true => self.attributes.difference(&now.attributes).all(|lost| is_of_gpus(lost)),
+            false => {
+                let mut gained = now.attributes.difference(&self.attributes);
+                now.attributes.is_superset(&self.attributes) && gained.all(|new| is_of_gpus(new))
             }
-            false => now.attributes == self.attributes,
         };
         let listed = |attributes: &BTreeSet<String>| {
             let all: Vec<_> = attributes.iter().map(ToString::to_string).collect();
@@ -116,6 +118,14 @@ impl Description {
             )
         })
     }
+}
+
+fn without_gpus(resources: &Resources) -> Resources {
+    resources.iter().filter(|resource| *resource.name() != Name::Gpus).cloned().collect()
+}
+
+fn is_of_gpus(attribute: &str) -> bool {
+    attribute.starts_with("gpu_model:") || attribute.starts_with("gpu_memory:")
 }
 
 /// The same text for an attribute in all releases: the first one kept spaces and took negative
@@ -212,6 +222,10 @@ mod tests {
         for (now, fitting) in [
             (description("a", "mem:64;cpus:4", "rack:r1"), vec![Equal, Additive, Any]),
             (description("a", "cpus:8;mem:64;disk:1", "rack:r1;zone:z"), vec![Additive, Any]),
+            (
+                description("a", "cpus:4;mem:64;gpus:2", "rack:r1;gpu_memory:80"),
+                vec![Equal, Additive, Any],
+            ),
             (description("a", "cpus:2;mem:64", "rack:r1"), vec![Any]),
             (description("a", "cpus:4;mem:64", "rack:r2"), vec![Any]),
             (description("a", "cpus:4;mem:64", ""), vec![Any]),

@@ -212,12 +212,21 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [release, version, finalized, waiting, pending]
+                required: [release, version, finalized, waiting, pending, lacking]
                 properties:
                   release: {type: string, description: That of the leading master}
                   version: {type: integer, description: The cluster's version}
                   finalized: {type: boolean}
                   waiting: {type: array, items: {type: string}, description: What the cluster lacks until it is finalized}
+                  lacking:
+                    type: array
+                    description: The settings of a new cluster that roles don't have, and that no upgrade adds
+                    items:
+                      type: object
+                      required: [setting, names]
+                      properties:
+                        setting: {type: string}
+                        names: {type: array, items: {type: string}, description: Of agents or of a framework}
                   pending:
                     type: array
                     description: The processes that aren't known to run this release

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_marathon_core::config::Config as CoreConfig;
+use meros_marathon_core::config::{Config as CoreConfig, GpuScheduling};
 use meros_service::ServiceConfig;
 
 use crate::flags::Flags;
@@ -49,15 +49,19 @@ impl TryFrom<Flags> for Config {
         if min > max {
             return Err(ConfigError::ServicePorts { min, max });
         }
+        let core = core(&flags);
+        let mut service = ServiceConfig::new(
+            flags.service,
+            flags.framework_name,
+            flags.port,
+            flags.work_dir,
+            Duration::from_millis(flags.leader_timeout),
+        )?;
+        service.lacks = (core.gpu_scheduling != GpuScheduling::Sparing)
+            .then_some("--gpu-scheduling-behavior sparing");
         Ok(Self {
-            core: core(&flags),
-            service: ServiceConfig::new(
-                flags.service,
-                flags.framework_name,
-                flags.port,
-                flags.work_dir,
-                Duration::from_millis(flags.leader_timeout),
-            )?,
+            core,
+            service,
             instances_max: flags.max_instances_per_app,
             prometheus: Prometheus {
                 url: flags.prometheus_url,

@@ -70,10 +70,6 @@ pub struct Config {
     pub allocation_interval: Duration,
     /// The interval between samples of what tasks use.
     pub usage_interval: Duration,
-    /// Turned on if the cluster has no policy for quotas.
-    pub enforce_quotas: bool,
-    /// Turned on if the cluster has no policy for hosts.
-    pub replace_dead_hosts: bool,
     /// After so long a silence, a master may be removed for a successor.
     pub dead_master_timeout: Duration,
     /// Where other masters may be, beside the addresses in the log.
@@ -209,9 +205,9 @@ impl TryFrom<Flags> for Config {
             advertised_port: flags.advertise_port,
             hostname,
             client_host,
+            guard: flags.guard.with_audit_log_in(&flags.work_dir),
             work_dir: flags.work_dir,
             init: flags.init,
-            guard: flags.guard,
             join: flags.join,
             observe: flags.observe,
             registry_version: flags.registry_version,
@@ -225,8 +221,6 @@ impl TryFrom<Flags> for Config {
             cluster: flags.cluster,
             allocation_interval: flags.allocation_interval,
             usage_interval: flags.usage_interval,
-            enforce_quotas: flags.enforce_quotas,
-            replace_dead_hosts: flags.replace_dead_hosts,
             dead_master_timeout: flags.dead_master_timeout,
             peers: flags.peers.clone(),
             agent_ping_timeout: flags.agent_ping_timeout,

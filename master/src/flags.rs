@@ -128,15 +128,6 @@ pub struct Flags {
           value_parser = usage_interval)]
     pub usage_interval: Duration,
 
-    /// Enforce limits on what tasks and volumes use, unless `meros quota enforce` has decided that already.
-    #[arg(long, env = "MEROS_ENFORCE_QUOTAS")]
-    pub enforce_quotas: bool,
-
-    /// Replace the stateless instances of a dead host within 30 s, and a dead master once it has a successor, unless
-    /// `meros host replace-dead` has decided that already.
-    #[arg(long, env = "MEROS_REPLACE_DEAD_HOSTS")]
-    pub replace_dead_hosts: bool,
-
     /// How long a master has to be silent before it counts as dead.
     #[arg(long, env = "MEROS_DEAD_MASTER_TIMEOUT", value_name = "TIME", default_value = "10mins",
           value_parser = duration)]
@@ -341,8 +332,6 @@ impl Default for Flags {
             cluster: None,
             allocation_interval: Duration::from_secs(1),
             usage_interval: Duration::from_secs(15),
-            enforce_quotas: false,
-            replace_dead_hosts: false,
             dead_master_timeout: Duration::from_secs(600),
             peers: Vec::new(),
             agent_ping_timeout: Duration::from_secs(15),

@@ -38,7 +38,6 @@ use meros_master_term::{Lease, Term, trust};
 use meros_master_usage as usage;
 use meros_master_usage::Usage;
 use meros_master_volumes as volumes;
-use meros_objects::kinds::host_policy::HostPolicy;
 use meros_proto::ids::MasterId;
 use meros_proto::link::agent_link_server::AgentLinkServer;
 use meros_runtime::client::role::RoleClient;
@@ -214,7 +213,7 @@ fn start_features(
         subscriptions: Subscriptions::default(),
         views,
         pattern_limits: config.pattern_limits,
-        usage: Usage::new(config.usage_interval, config.enforce_quotas, &config.work_dir),
+        usage: Usage::new(config.usage_interval, &config.work_dir),
         readiness: services::start_feed(term, endpoints.clone()),
         endpoints,
         gateways: Arc::clone(&gateways),
@@ -231,12 +230,6 @@ fn start_features(
     term.spawn(Arc::clone(&api.namespaces).run());
     term.spawn(dead_masters::remove_replaced(Arc::clone(term), config.dead_master_timeout));
     term.spawn(trust::theft::leave_stolen_authorities(Arc::clone(term)));
-    if config.replace_dead_hosts {
-        let (objects, policy) = (term.objects.clone(), HostPolicy { replace_dead: true });
-        term.spawn(async move {
-            objects.create_policy(HostPolicy::NAME, policy).await;
-        });
-    }
     let allows_root = config.root_submissions && !term.guard.has_acls();
     let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api), allows_root))
         .max_decoding_message_size(LINK_MESSAGE_BYTES_MAX);

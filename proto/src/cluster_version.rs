@@ -69,6 +69,8 @@ impl Gate {
     pub const DEAD_HOSTS: Self = Self::of_version_7("replacement of dead hosts by default");
     /// Quotas are enforced on tasks that start from now on, unless the admin has turned that off.
     pub const ENFORCED_QUOTAS: Self = Self::of_version_7("enforcement of quotas by default");
+    /// Agents without `--container-log-max-size` rotate the output of tasks, which deletes its oldest part.
+    pub const ROTATED_OUTPUT: Self = Self::of_version_7("rotation of tasks' output by default");
 
     /// Each gate is a public constant of this type, and is listed here.
     const ALL: &[Self] = &[
@@ -78,6 +80,7 @@ impl Gate {
         Self::LISTENING_UPDATES,
         Self::DEAD_HOSTS,
         Self::ENFORCED_QUOTAS,
+        Self::ROTATED_OUTPUT,
     ];
 
     const fn of_version_7(description: &'static str) -> Self {

@@ -281,7 +281,7 @@ async fn start_agents(
             offered = format!("{well_known},{offered}");
         }
         let resources = format!("{share};ports:[{offered}]");
-        let flags = flags::<meros_agent::Flags>(&[
+        let mut flags = flags::<meros_agent::Flags>(&[
             ("--master", master.to_string()),
             ("--ip", format!("127.0.0.{number}")),
             ("--hostname", format!("127.0.0.{number}")),
@@ -293,6 +293,8 @@ async fn start_agents(
             ("--service-port-groups", "external,internal".to_owned()),
             ("--recovery-timeout", "10secs".to_owned()),
         ])?;
+        // The agents share the host's GPUs, so each would offer the same ones.
+        flags.cdi_dirs.clear();
         let mut config = meros_agent::Config::try_from(flags).map_err(not_started)?;
         config.containers.read_credentials(credentials.as_deref()).map_err(not_started)?;
         // The resources of an agent change with the number of agents.

@@ -217,12 +217,6 @@ impl Start<'_> {
             users::create(false)?;
         }
         options.files().try_for_each(|file| users::require_readable(file))?;
-        if backup.is_some() {
-            // The backup has its cluster's policies.
-            for own in all.values_mut() {
-                plan::POLICIES.iter().for_each(|policy| own.remove(policy));
-            }
-        }
         if let Some(restore) = restore {
             let master = found[&Role::Master].operators.under(&all[&Role::Master]);
             restore.run(&master.work_dir(Role::Master), &self.services)?;

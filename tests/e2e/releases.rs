@@ -65,6 +65,10 @@ async fn masters_are_upgraded_one_by_one_and_the_upgrade_is_finalized() {
     restart(&home, &mut masters, 0, &older).await;
     restart(&home, &mut masters, 0, &[]).await;
 
+    let at = masters[leader(&masters).await].address();
+    let early = Process::run(&home, &["upgrade", "--finalize", "--force", "--master", &at]).await;
+    assert!(early.stderr.contains("a master runs an earlier release"), "{early:?}");
+
     restart(&home, &mut masters, 2, &[]).await;
     let leads = leader(&masters).await;
     registered(&masters[leads].api, 1).await;
@@ -72,16 +76,38 @@ async fn masters_are_upgraded_one_by_one_and_the_upgrade_is_finalized() {
     assert_eq!(text(&weights[0]["role"]), "important", "{weights}");
 
     let at = masters[leads].address();
+    let status = Process::run(&home, &["status", "--master", &at, "--marathon", &at]).await;
+    assert!(status.stdout.contains("not finalized"), "{status:?}");
+    let warning = masters[leads].api.get("/usage/quotas").await;
+    assert_eq!(warning["enforced"], false, "{warning}");
     // A busy machine can have an election at any time. A new leader knows the agent's release once that is back.
     let to = json!({"master": masters[(leads + 1) % 3].address()});
     masters[leads].api.send(Method::POST, "/masters/transfer", &to.to_string()).await;
-    until("the upgrade is finalized", async || {
+    let finalized = until("the upgrade is finalized", async || {
         let ended = Process::run(&home, &["upgrade", "--finalize", "--master", &at]).await;
-        if ended.stdout.contains("state      finalized") { Ok(()) } else { Err(ended.stderr) }
+        if ended.stdout.contains("state      finalized") {
+            Ok(ended.stdout)
+        } else {
+            Err(ended.stderr)
+        }
     })
     .await;
+    assert!(finalized.contains("turned on: enforcement of quotas"), "{finalized}");
+    assert!(finalized.contains("--userns-trusted-users"), "{finalized}");
+    let enforcing = masters[leader(&masters).await].api.get("/usage/quotas").await;
+    assert_eq!(enforcing["enforced"], true, "{enforcing}");
     let status = Process::run(&home, &["status", "--master", &at, "--marathon", &at]).await;
     assert!(!status.stdout.contains("not finalized"), "{status:?}");
+
+    // After that no downgrade is possible.
+    let back = (leader(&masters).await + 1) % 3;
+    masters.remove(back).stop_allowing(CHANGING).await;
+    let work_dir = home.join(&format!("master-{}", back + 1));
+    let line = ["master", "--ip", "127.0.0.1", "--port", "0", "--work-dir", &work_dir];
+    let refused = Process::run(&home, &[&line[..], &older].concat()).await;
+    assert_ne!(refused.code, Some(0), "{refused:?}");
+    let refusal = format!("this release knows versions up to {oldest}");
+    assert!(refused.stderr.contains(&refusal), "{refused:?}");
 
     agent.stop_allowing(AWAY).await;
     for master in masters {

@@ -39,6 +39,9 @@ pub const RUNTIMES: &str = "runtimes-v1";
 /// The empty file in it that exists while the cluster enforces quotas.
 pub const ENFORCES_QUOTAS: &str = "enforces-quotas-v1";
 
+/// The file in it with the containers on which quotas aren't enforced.
+pub const SPARED_CONTAINERS: &str = "spared-containers-v1";
+
 /// The file in it with the endpoints for DNS and load balancing.
 pub const ENDPOINTS: &str = "endpoints";
 

@@ -57,8 +57,10 @@ impl Upkeep {
                 done,
             )
         });
+        let heard = limits.clone();
         let rotation = logs::run(
             config.task_logs.clone(),
+            move || heard.rotates_by_default(),
             config.quota.interval,
             work_dir.to_owned(),
             core.clone(),

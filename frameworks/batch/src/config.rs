@@ -98,11 +98,9 @@ impl TryFrom<Flags> for Config {
         let Flags { service, framework_name, port, work_dir, .. } = flags;
         flags.notify.check().map_err(ConfigError::Framework)?;
         let leader_timeout = Duration::from_millis(flags.leader_timeout);
-        Ok(Self {
-            service: ServiceConfig::new(service, framework_name, port, work_dir, leader_timeout)?,
-            role: flags.mesos_role,
-            notify: flags.notify,
-            chronos: flags.chronos,
-        })
+        let mut service =
+            ServiceConfig::new(service, framework_name, port, work_dir, leader_timeout)?;
+        service.lacks = (flags.chronos.mesos_task_disk > 0.0).then_some("--mesos-task-disk 0");
+        Ok(Self { service, role: flags.mesos_role, notify: flags.notify, chronos: flags.chronos })
     }
 }

@@ -42,6 +42,8 @@ pub struct ServiceConfig {
     pub tls: TlsFlags,
     /// Where plugins are installed. `None`: the process runs none.
     pub plugins_dir: Option<meros_plugin_host::Directory>,
+    /// A flag that `meros init` gives a new cluster, if this process runs without it.
+    pub lacks: Option<&'static str>,
 }
 
 /// An invalid flag.
@@ -102,6 +104,7 @@ impl ServiceConfig {
             http: flags.http,
             tls: flags.tls,
             plugins_dir: None,
+            lacks: None,
             state: flags.state,
             leader_timeout,
             work_dir,

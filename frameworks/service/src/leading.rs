@@ -12,7 +12,7 @@ use meros_runtime::tls::accept::TlsMode;
 use meros_sdk::driver::{DiscoveredMasters, Driver};
 use meros_sdk::election::Tenure;
 use meros_web::Changes;
-use meros_web::front::Announcement;
+use meros_web::front::{Announcement, LACKS_LABEL};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -93,6 +93,11 @@ pub(crate) async fn lead<F: Framework>(
     let has_tls = leader_state.tls != TlsMode::Off;
     Announcement { party: F::NAMES.party, address: process.address, has_tls }
         .add_to(&mut options.framework);
+    if let Some(flag) = config.lacks {
+        let (key, value) = (Some(LACKS_LABEL.to_owned()), Some(flag.to_owned()));
+        let labels = options.framework.labels.get_or_insert_default();
+        labels.labels.push(meros_proto::v1::Label { key, value });
+    }
     if F::USES_GPUS {
         options
             .framework

@@ -84,7 +84,7 @@ pub(crate) async fn api(runner: &Runner<Input>) -> Api {
         subscriptions: Subscriptions::default(),
         views: Views::start(source).expect("a thread").0,
         pattern_limits: PatternLimits::default(),
-        usage: Usage::new(config.usage_interval, false, &config.work_dir),
+        usage: Usage::new(config.usage_interval, &config.work_dir),
         endpoints: Hub::new().0,
         readiness: Reports::new(Hub::new().0).0,
         gateways,

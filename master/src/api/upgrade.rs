@@ -1,16 +1,18 @@
 //! `GET /masters/upgrade` shows what an upgrade waits for, and `POST /masters/finalize` ends it.
 
 use http::StatusCode;
-use meros_api::masters::{FinalizeOrder, Pending, Upgrade};
+use meros_api::masters::{FinalizeOrder, Lack, Pending, Upgrade};
 use meros_master_core::registry::VERSION;
 use meros_master_core::{Answer, Input, Snapshot};
 use meros_master_term::convert::kept;
 use meros_master_term::jsonp::json;
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
+use meros_namespaces::MAPS_ROOT;
+use meros_proto::abilities::Ability;
 use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::versions::MEROS_VERSION;
-use meros_web::front::Announcement;
+use meros_web::front::{Announcement, LACKS_LABEL};
 use warp::reply::Response;
 
 use crate::api::{Api, gateways, scheduler};
@@ -84,6 +86,32 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
         finalized: version >= ClusterVersion::LATEST,
         waiting: version.waiting().map(str::to_owned).collect(),
         pending,
+        lacking: lacks_of_agents(&snapshot).chain(lacks_of_frameworks(&snapshot)).collect(),
+    })
+}
+
+fn lacks_of_agents(snapshot: &Snapshot) -> impl Iterator<Item = Lack> {
+    let lack = |setting: &str, has: fn(&[String]) -> bool| {
+        let without = snapshot.agents.iter().filter(|agent| !has(&agent.spec.runtimes));
+        let names = without.map(|agent| agent.spec.hostname.to_string()).collect();
+        Lack { setting: setting.to_owned(), names }
+    };
+    let all = [
+        lack("--userns-remap", |abilities| abilities.iter().any(|ability| ability == MAPS_ROOT)),
+        lack("--userns-trusted-users", |abilities| {
+            Ability::TrustedUsers.text_in(abilities).is_some_and(|users| !users.is_empty())
+        }),
+    ];
+    all.into_iter().filter(|lack| !lack.names.is_empty())
+}
+
+fn lacks_of_frameworks(snapshot: &Snapshot) -> impl Iterator<Item = Lack> {
+    snapshot.frameworks.iter().filter_map(|framework| {
+        let info = kept(&framework.spec.raw);
+        Announcement::of(&info)?;
+        let label = info.labels.as_ref()?.labels.iter().find(|label| label.key() == LACKS_LABEL)?;
+        let setting = format!("{:.64}", label.value());
+        Some(Lack { setting, names: vec![framework.spec.name.to_string()] })
     })
 }
 

@@ -37,8 +37,6 @@ pub struct Usage {
     pub(super) of_limits: Mutex<Samples>,
     /// `None` until the first survey.
     pub(super) quotas: watch::Sender<Option<Arc<Quotas>>>,
-    /// The policy of quotas that is created if there is none.
-    pub(super) enforces_at_first: bool,
     pub(super) gateways: Mutex<Gateways>,
     pub(super) watchers: Watchers,
     /// `None` until the file is read. A survey holds the lock, so only threads that may block take it.
@@ -57,7 +55,7 @@ pub(super) struct Service {
 }
 
 impl Usage {
-    pub fn new(interval: Duration, enforces_at_first: bool, work_dir: &Path) -> Arc<Self> {
+    pub fn new(interval: Duration, work_dir: &Path) -> Arc<Self> {
         Arc::new(Self {
             interval,
             began: Instant::now(),
@@ -65,7 +63,6 @@ impl Usage {
             reports: Mutex::default(),
             of_limits: Mutex::default(),
             quotas: watch::Sender::default(),
-            enforces_at_first,
             gateways: Mutex::new(Gateways::new(interval.as_secs_f64())),
             watchers: Watchers::default(),
             history: Mutex::default(),

@@ -16,13 +16,12 @@ use meros_link::usage as link;
 use meros_link::usage::{AgentSamples, NamespaceLimits, NamespaceSample, Policy, VolumeLimits};
 use meros_master_core::Snapshot;
 use meros_master_core::registry::PriorityClass;
-use meros_master_term::objects::Objects;
 use meros_namespaces::{Burst, Namespace, memory_victims};
 use meros_objects::kinds::namespace::of_role;
-use meros_objects::kinds::quota_policy::QuotaPolicy;
 use meros_objects::kinds::volume::{Cause, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
 use meros_objects::{DEFAULT_NAMESPACE, Key, Object, Spec, Table};
+use meros_proto::cluster_version::{ClusterVersion, Gate};
 use meros_proto::task_state::holds_resources;
 
 use super::rights::Rights;
@@ -58,6 +57,7 @@ pub(super) struct Cluster<'a> {
 #[derive(Debug)]
 pub(super) struct Stored {
     enforces: bool,
+    version: ClusterVersion,
     namespaces: Vec<Arc<Object>>,
     volumes: Vec<Arc<Object>>,
     /// The entries of the trash whose namespaces exist.
@@ -90,7 +90,8 @@ impl Stored {
         let (namespaces, volumes) = (all(Namespace::KIND.name), all(Volume::KIND.name));
         let trash = table.list(VolumeDeletion::KIND.name, None);
         let trash = trash.filter(|it| table.owner_of_deletion(it).is_some()).cloned().collect();
-        Self { enforces: table.enforces_quotas(), namespaces, volumes, trash }
+        let (enforces, version) = (table.enforces_quotas(), table.cluster_version());
+        Self { enforces, version, namespaces, volumes, trash }
     }
 
     /// The MiB of removed and replaced volumes, by namespace. What an operator's drain leaves isn't a team's doing.
@@ -117,6 +118,8 @@ impl Quotas {
     ) -> Self {
         let mut own = Self::default();
         own.common.enforce = stored.enforces;
+        own.common.enforces_by_default = Some(stored.version.allows(Gate::ENFORCED_QUOTAS));
+        own.common.rotates_by_default = stored.version.allows(Gate::ROTATED_OUTPUT);
         for (name, PriorityClass { priority, roles, .. }) in classes {
             let (priority, roles) = (*priority, roles.iter().map(ToString::to_string).collect());
             own.common
@@ -167,8 +170,9 @@ impl Quotas {
     }
 
     pub(super) fn policy_of(&self, agent: &str) -> Policy {
-        let Policy { enforce, priority_classes, .. } = self.common.clone();
-        Policy { enforce, priority_classes, ..self.agents.get(agent).cloned().unwrap_or_default() }
+        let Policy { namespaces, volumes, evictions, .. } =
+            self.agents.get(agent).cloned().unwrap_or_default();
+        Policy { namespaces, volumes, evictions, ..self.common.clone() }
     }
 
     /// Members of other namespaces learn that a host is or was short, but not because of whom.
@@ -338,12 +342,6 @@ fn of_filling_disk(hostname: &str, disk: &link::FillingDisk) -> Problem {
     }
 }
 
-/// Turns enforcement on, unless the cluster has a policy.
-pub(super) async fn create_first_policy(objects: &Objects) {
-    let policy = QuotaPolicy { enforce: true };
-    objects.create_policy(QuotaPolicy::NAME, policy).await;
-}
-
 /// 0 for a number that can't be a measurement.
 fn amount(mib: f64) -> f64 {
     if (0.0..1e12).contains(&mib) { mib } else { 0.0 }
@@ -374,6 +372,7 @@ mod tests {
         let stored = Stored {
             trash: trash.iter().enumerate().map(discard).collect(),
             enforces,
+            version: ClusterVersion::LATEST,
             namespaces: vec![object(Key::of::<Namespace>("", "blog"), spec, json!({}))],
             volumes: vec![object(Key::of::<Volume>("blog", "data"), json!({"size": 300}), status)],
         };
@@ -405,7 +404,8 @@ mod tests {
         assert_eq!(quotas.policy_of("a").namespaces["blog"].disk_elsewhere_mib, 270.0);
         assert_eq!(quotas.policy_of("c").volumes["v"].size_mib, Some(200.0));
         assert_eq!(quotas.volumes[0].disk, 250.0);
-        assert_eq!(quotas.policy_of("d"), Policy { enforce: true, ..Policy::default() });
+        assert_eq!(quotas.policy_of("d"), quotas.common);
+        assert!(quotas.common.enforce && quotas.common.namespaces.is_empty());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::events::{self, Event};
 use super::handle::Usage;
-use super::quotas::{self, Cluster, Quotas, Stored};
+use super::quotas::{Cluster, Quotas, Stored};
 use super::stored;
 use super::survey::Survey;
 
@@ -26,11 +26,6 @@ pub(super) async fn run(term: Arc<Term>, usage: Arc<Usage>) {
     tokio::join!(
         events::collect(&term, &events),
         repeat(&term, &usage, &events),
-        async {
-            if usage.enforces_at_first {
-                quotas::create_first_policy(&term.objects).await;
-            }
-        },
         stored::keep_saving(&usage)
     );
 }

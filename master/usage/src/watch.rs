@@ -250,7 +250,7 @@ mod tests {
 
     #[tokio::test]
     async fn waiting_requests_need_neither_a_survey_nor_all_gateways() {
-        let usage = Usage::new(std::time::Duration::from_secs(5), false, "".as_ref());
+        let usage = Usage::new(std::time::Duration::from_secs(5), "".as_ref());
         let key = |app: &str| AppKey { app: app.to_owned(), ..AppKey::default() };
         let waits = |app| Traffic { key: Some(key(app)), waiting: 1, ..Traffic::default() };
         usage.report_traffic(1, Vec::new());

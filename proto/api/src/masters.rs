@@ -98,6 +98,19 @@ pub struct Upgrade {
     /// The features and protections that the cluster lacks until it is finalized.
     pub waiting: Vec<String>,
     pub pending: Vec<Pending>,
+    /// What `meros init` gives a new cluster and no upgrade does, since it changes how running workloads behave.
+    pub lacking: Vec<Lack>,
+}
+
+/// A setting that some roles don't have.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Lack {
+    /// A flag, with its value if only one will do.
+    pub setting: String,
+    /// The host names of agents, or the name of a framework.
+    pub names: Vec<String>,
 }
 
 /// A process that isn't known to run the leader's release.

@@ -16,6 +16,9 @@ pub const UNREACHABLE_HEADER: &str = "meros-unreachable";
 /// Has a framework render its page with the cluster's [`Menu`](crate::Menu).
 pub const MENU_HEADER: &str = "meros-menu";
 
+/// A label of Marathon or of the batch framework. It names a flag that `meros init` sets, and that the process lacks.
+pub const LACKS_LABEL: &str = "meros.lacks";
+
 const LABEL: &str = "meros.api";
 
 /// Where a framework serves its API: a label of its `FrameworkInfo`, such as `marathon 0.0.0.0:8080 tls 0.4.0`.

@@ -25,12 +25,6 @@ pub(super) const BATCH_PORT: u16 = 5053;
 /// A century: the scheduler API has no value for "never".
 const FAILOVER_TIMEOUT_SECS: u64 = 100 * 365 * 24 * 3_600;
 
-/// In the only folder that the master may write.
-const AUDIT_LOG: &str = "/var/lib/meros/master/audit.log";
-
-/// The variables with which the first master of a new cluster turns its policies on.
-pub(super) const POLICIES: [&str; 2] = ["ENFORCE_QUOTAS", "REPLACE_DEAD_HOSTS"];
-
 /// The variable with the users whose tasks have root's rights to host paths.
 const TRUSTED_USERS: &str = "USERNS_TRUSTED_USERS";
 
@@ -137,13 +131,6 @@ pub(super) fn plan(
         if is_new || (request.options.advertise.is_some() && !request.is_ready) {
             place(&mut own, role, found, address);
         }
-        // A host that joins follows its cluster, and a converted cluster only warns.
-        let founds = request.invitation.is_none() && found.own.is_none() && found.ran_as.is_none();
-        for policy in POLICIES {
-            if role == Role::Master && founds && found.operators.get(policy).is_none() {
-                own.set(policy, true);
-            }
-        }
         // Outside of namespaces, whoever may run a task may also run it as root. The agent learns if its masters forbid that.
         let is_new_agent = role == Role::Agent && found.own.is_none() && found.ran_as.is_none();
         if is_new_agent && found.operators.get(TRUSTED_USERS).is_none() {
@@ -241,17 +228,6 @@ fn defaults(role: Role, found: &Found, is_server: bool) -> Settings {
     if role == Role::Agent {
         // A converted agent gains `node.role`.
         prefer("RECONFIGURATION_POLICY", &"additive");
-        // One task's output mustn't fill the disk. A converted agent keeps all, as it did.
-        if found.ran_as.is_none() {
-            prefer("CONTAINER_LOG_MAX_SIZE", &"10MB");
-            prefer("CDI_DIRS", &"/etc/cdi,/var/run/cdi");
-        }
-    } else if role == Role::Master
-        && found.ran_as.is_none()
-        && found.operators.get("AUDIT_LOG").is_none()
-    {
-        prefer("AUDIT_LOG", &AUDIT_LOG);
-        prefer("AUDIT_LOG_MAX_SIZE", &"50MB");
     } else if role.is_framework() {
         // A converted framework's tasks keep their user, unless that can read a master's keys.
         let user = found.ran_as.as_deref().filter(|it| *it != super::users::SERVICE_USER);

@@ -91,20 +91,14 @@ fn a_converted_role_keeps_its_ports_names_and_user() {
         (Role::Batch, "MESOS_USER", Some("meros-task"), Some("root")),
         (Role::Agent, "HOSTNAME", Some("10.0.0.1"), None),
         (Role::Agent, "NODE_ROLE", Some("manager"), Some("manager")),
-        (Role::Agent, "CONTAINER_LOG_MAX_SIZE", Some("10MB"), None),
         (Role::Agent, "USERNS_TRUSTED_USERS", Some("meros-task,root"), None),
         (Role::Master, "IP", Some("0.0.0.0"), Some("10.0.0.7")),
-        (Role::Master, "AUDIT_LOG_MAX_SIZE", Some("50MB"), None),
-        (Role::Master, "ENFORCE_QUOTAS", Some("true"), None),
-        (Role::Master, "REPLACE_DEAD_HOSTS", Some("true"), None),
         (Role::Batch, "MESOS_TASK_DISK", Some("0"), None),
         (Role::Master, "INIT", Some("true"), Some("true")),
     ] {
         assert_eq!(setting(&new, role, name).as_deref(), in_new, "{name}");
         assert_eq!(setting(&old, role, name).as_deref(), in_old, "{name}");
     }
-    let joined = after(host("", &[], false), "master").expect("a further server");
-    assert_eq!(setting(&joined, Role::Master, "ENFORCE_QUOTAS"), None);
 }
 
 #[test]

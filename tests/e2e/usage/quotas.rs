@@ -23,7 +23,7 @@ fn writer(id: &str, kind: &str, files: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_cluster_warns_until_enforcement_is_turned_on_and_then_evicts() {
+async fn a_cluster_only_warns_while_enforcement_is_off_and_otherwise_evicts() {
     let (Ok(socket), Ok(images)) =
         (std::env::var("MEROS_TEST_DOCKER"), std::env::var("MEROS_TEST_IMAGES"))
     else {
@@ -47,6 +47,8 @@ async fn a_cluster_warns_until_enforcement_is_turned_on_and_then_evicts() {
         .await;
     };
 
+    check(&run("quota enforce").await, 0, &["are enforced"]);
+    check(&run("quota enforce off").await, 0, &["only warns"]);
     // Only the layer and the image's volume together are above the limit.
     for (id, kind) in [("/built-in", "MESOS"), ("/daemon", "DOCKER")] {
         let mut app = writer(id, kind, "/tmp/a /data/a");

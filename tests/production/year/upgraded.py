@@ -95,7 +95,6 @@ class UpgradedCluster(Cluster):
         super().set_up()
         self.servers[0].run(f"{self.program} init --network-pool 10.200.0.0/16")
         self.meros("upgrade", "--finalize")
-        self.meros("host", "replace-dead", "on")
 
     def _wait_for_masters(self) -> None:
         eventually(self.servers[0], f"{MEROS} masters | grep -Ec ' (leader|standby) +up ' | grep -x 3")

@@ -24,12 +24,15 @@ use crate::mailbox::Mailbox;
 /// A task that has filled one file may soon fill the next.
 const PAUSE_AFTER_ROTATION: Duration = Duration::from_secs(1);
 
+const DEFAULT_BYTES_MAX: u64 = 10 << 20;
+
 /// When tasks' output is rotated.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[group(id = "task-logs")]
 #[command(next_help_heading = "Output of tasks")]
 pub struct Flags {
-    /// Rotate a task's stdout or stderr that is larger, as 10MB. Checked at each --container-disk-watch-interval.
+    /// Rotate a task's stdout or stderr that is larger. Checked at each --container-disk-watch-interval. 0B keeps
+    /// all output [default: 10MB]
     #[arg(long, env = "MEROS_CONTAINER_LOG_MAX_SIZE", value_name = "BYTES", value_parser = size)]
     pub container_log_max_size: Option<u64>,
 
@@ -38,8 +41,21 @@ pub struct Flags {
     pub container_log_max_files: u8,
 }
 
-pub async fn run(flags: Flags, interval: Duration, work_dir: PathBuf, inbox: Mailbox) {
-    let Some(bytes_max) = flags.container_log_max_size else { return };
+/// `allows_default` tells whether the cluster lets an agent without the flag rotate.
+pub async fn run(
+    flags: Flags,
+    allows_default: impl Fn() -> bool,
+    interval: Duration,
+    work_dir: PathBuf,
+    inbox: Mailbox,
+) {
+    let bytes_max = flags.container_log_max_size.unwrap_or(DEFAULT_BYTES_MAX);
+    if bytes_max == 0 {
+        return;
+    }
+    while flags.container_log_max_size.is_none() && !allows_default() {
+        tokio::time::sleep(interval).await;
+    }
     let mut pause = interval;
     while let Some(files) = view(&inbox).await.map(|view| files(&work_dir, &view)) {
         let rotate_all = move || {

@@ -87,6 +87,9 @@ impl DiskWatch {
             // Before the view, which may lack the containers that start after it.
             let writers = self.limits.lock().gates.writers();
             let (view, policy) = (Arc::new(view(&self.core).await?), self.limits.policy());
+            let tasks = view.tasks.iter().map(|task| task.container.root());
+            let executors = view.executors.iter().map(|executor| executor.container.root());
+            self.limits.lock().spared.update(tasks.chain(executors));
             let (began, places) = (Instant::now(), self.places.clone());
             let (own_view, own_policy) = (Arc::clone(&view), Arc::clone(&policy));
             let is_enforced = policy.enforce || self.settings.enforced;
@@ -159,10 +162,11 @@ impl DiskWatch {
     }
 
     async fn end_writers(&self, outcome: &Outcome, counter: &mut Counter) {
-        let enforces = self.limits.policy().enforce;
         for (at, cause) in &outcome.verdict.offences {
             let (place, path) = (&outcome.places[*at], &outcome.count.spaces[*at].path);
             let detail = describe(place, *cause);
+            let enforces = self.limits.policy().enforce
+                && place.writers.iter().all(|writer| self.limits.enforces_on(writer));
             if let Some(gate) = place.gate.as_ref().filter(|_| enforces) {
                 self.limits.lock().gates.close(gate, &detail);
             }

@@ -7,11 +7,13 @@
 //! gets a [`report`] with each sample of usage. What the agent itself writes to volumes are [`arrivals`].
 //!
 //! Sizes travel with the samples, and the leader answers on the same stream with each agent's limits and what its
-//! namespaces use elsewhere, so only the switch is stored. Agents enforce disk quotas, since they see who grows.
+//! namespaces use elsewhere, so only the switch is stored, and which containers are [`spared`].
+//! Agents enforce disk quotas, since they see who grows.
 //! For a memory quota the leader chooses, so that no more tasks end than are needed.
 //!
 //! Invariants: no task ends unless the policy or `--enforce-container-disk-quota` says so. No volume's data is deleted.
 
+mod spared;
 mod state;
 
 mod disk;

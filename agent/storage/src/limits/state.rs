@@ -17,6 +17,7 @@ use tracing::{info, warn};
 
 use super::admission::Gates;
 use super::consumers::Consumer;
+use super::spared::Spared;
 
 /// Between two looks at the host while limits are enforced. A look reads a few small files of the kernel.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -34,6 +35,7 @@ pub(super) struct State {
     pub(super) policy: Arc<Policy>,
     /// This file exists while the policy enforces, so that a restarted agent knows that before it has a master.
     marker: Option<PathBuf>,
+    pub(super) spared: Spared,
     /// The leader's orders that have yet to be carried out.
     pub(super) orders: Vec<meros_link::usage::Eviction>,
     pub(super) counted: Arc<Counted>,
@@ -62,12 +64,21 @@ impl Limits {
         let (marker, mut state) = (work_dir.join(work_dir::ENFORCES_QUOTAS), self.lock());
         state.policy = Arc::new(Policy { enforce: marker.exists(), ..Policy::default() });
         state.marker = Some(marker);
+        state.spared = Spared::recover(work_dir);
     }
 
     /// Takes the leader's next policy.
     pub fn follow(&self, mut policy: Policy) {
         let mut state = self.lock();
         let (enforces, has_changed) = (policy.enforce, policy.enforce != state.policy.enforce);
+        let finalizes = state.policy.enforces_by_default == Some(false)
+            && policy.enforces_by_default == Some(true);
+        if !enforces {
+            state.spared.update(std::iter::empty());
+        } else if has_changed && finalizes {
+            state.spared.take_all();
+            state.wants_count = true;
+        }
         state.orders = std::mem::take(&mut policy.evictions);
         state.policy = Arc::new(policy);
         let Some(marker) = state.marker.clone().filter(|_| has_changed) else { return };
@@ -88,6 +99,17 @@ impl Limits {
         }
     }
 
+    /// Whether the leader has said that output is rotated without a flag.
+    pub fn rotates_by_default(&self) -> bool {
+        self.lock().policy.rotates_by_default
+    }
+
+    /// Whether an outermost container is ended if it is above a limit.
+    pub(super) fn enforces_on(&self, container: &ContainerId) -> bool {
+        let state = self.lock();
+        state.policy.enforce && !state.spared.has(container)
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         lock(&self.0)
     }
@@ -102,7 +124,7 @@ impl Limits {
         tokio::time::sleep(interval.min(most)).await;
     }
 
-    /// Ends a container if limits are enforced, and notes the finding in any case. `is_pressure`: other tasks of the
+    /// Ends a container if limits are enforced on it, and notes the finding in any case. `is_pressure`: other tasks of the
     /// host are in danger.
     pub(super) async fn evict(
         &self,
@@ -111,7 +133,7 @@ impl Limits {
         eviction: Eviction,
         is_pressure: bool,
     ) {
-        let is_evicted = self.policy().enforce;
+        let is_evicted = self.enforces_on(&consumer.container);
         let finding = Finding {
             namespace: consumer.namespace.clone().unwrap_or_default(),
             subject: consumer.title.clone(),
@@ -137,7 +159,7 @@ impl State {
     }
 
     pub(super) fn recent_findings(&mut self) -> Vec<Finding> {
-        let enforces = self.policy.enforce;
+        let enforces = self.policy.enforce && self.spared.is_empty();
         self.findings.retain(|_, (at, finding)| {
             at.elapsed() < FINDING_KEPT && (finding.is_evicted || !enforces)
         });
@@ -173,5 +195,35 @@ mod tests {
         }
         let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/formats/0.4.0");
         assert!(restarted(&sample).policy().enforce);
+    }
+
+    #[test]
+    fn finalizing_spares_the_containers_that_run_and_an_admins_order_does_not() {
+        let [old, new] = ["old", "new"].map(|id| ContainerId::parse(id).expect("an id"));
+        for (was_finalized, spares) in [(Some(false), true), (Some(true), false), (None, false)] {
+            let work_dir = tempfile::tempdir().expect("a temporary directory");
+            let limits = Limits::default();
+            limits.recover(work_dir.path());
+            limits.follow(Policy { enforces_by_default: was_finalized, ..Policy::default() });
+            let policy =
+                Policy { enforce: true, enforces_by_default: Some(true), ..Policy::default() };
+            limits.follow(policy);
+            limits.lock().spared.update([old.clone()].into_iter());
+
+            let restarted = Limits::default();
+            restarted.recover(work_dir.path());
+            restarted.lock().spared.update([old.clone(), new.clone()].into_iter());
+            assert_eq!([&old, &new].map(|id| restarted.enforces_on(id)), [!spares, true]);
+
+            restarted.lock().spared.update([new.clone()].into_iter());
+            assert!(!work_dir.path().join(work_dir::SPARED_CONTAINERS).exists());
+        }
+    }
+
+    #[test]
+    fn the_stored_sample_spares_its_container() {
+        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/formats/0.5.0");
+        let id = ContainerId::parse("5d0c1a52-7c1e-4b0e-9f43-2f6a8f1b9e77").expect("an id");
+        assert!(Spared::recover(&sample).has(&id));
     }
 }

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_objects::{Event, Key, Object, Spec};
+use meros_objects::Event;
 use meros_proto::cluster_version::ClusterVersion;
 use meros_runtime::clock::Clock;
-use serde_json::json;
 use tokio::sync::{Mutex, broadcast};
-use tokio::time::{sleep, timeout};
-use tracing::warn;
+use tokio::time::timeout;
 
 use super::cache::{Cache, Contents};
 use super::error::ObjectError;
@@ -20,7 +18,6 @@ use crate::store::ReservedRows;
 
 /// How long a read or a change may take.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -107,29 +104,6 @@ impl Objects {
             }
         })
         .await
-    }
-
-    /// Stores a policy that a flag asks for, unless the cluster has one of that name.
-    pub async fn create_policy<S: Spec>(&self, name: &str, policy: S) {
-        self.until_founded().await;
-        let (key, spec) = (Key::of::<S>("", name), json!(policy));
-        loop {
-            let created = self.change(|transaction| {
-                if transaction.table.get(&key).is_none() {
-                    transaction.put(Object {
-                        key: key.clone(),
-                        spec: spec.clone(),
-                        ..Object::default()
-                    });
-                }
-                Ok(())
-            });
-            match created.await {
-                Ok(_) => return,
-                Err(ObjectError::Unavailable(_)) => sleep(RETRY_PAUSE).await,
-                Err(error) => return warn!(%error, "cannot create the {key}"),
-            }
-        }
     }
 
     /// Waits until the cluster exists, or this master stops. A new master answers requests a moment before that.

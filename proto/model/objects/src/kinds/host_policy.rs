@@ -1,5 +1,6 @@
 //! What the cluster does by itself about hosts that are dead.
 
+use meros_proto::cluster_version::Gate;
 use serde::{Deserialize, Serialize};
 
 use crate::{Kind, Spec, Table};
@@ -34,9 +35,12 @@ impl Spec for HostPolicy {
 }
 
 impl Table {
-    /// See [`HostPolicy::replace_dead`]. A cluster without a policy doesn't.
+    /// See [`HostPolicy::replace_dead`]. A cluster without a policy does, once it is finalized.
     pub fn replaces_dead_hosts(&self) -> bool {
-        self.spec::<HostPolicy>("", HostPolicy::NAME).is_some_and(|it| it.replace_dead)
+        match self.spec::<HostPolicy>("", HostPolicy::NAME) {
+            Some(policy) => policy.replace_dead,
+            None => self.cluster_version().allows(Gate::DEAD_HOSTS),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Whether the cluster enforces limits on what tasks and volumes use, or only warns.
 
+use meros_proto::cluster_version::Gate;
 use serde::{Deserialize, Serialize};
 
 use crate::{Kind, Spec, Table};
@@ -33,9 +34,12 @@ impl Spec for QuotaPolicy {
 }
 
 impl Table {
-    /// Whether limits on use are enforced. A cluster without a policy only warns.
+    /// Whether limits on use are enforced. A cluster without a policy enforces them once it is finalized.
     pub fn enforces_quotas(&self) -> bool {
-        self.spec::<QuotaPolicy>("", QuotaPolicy::NAME).is_some_and(|it| it.enforce)
+        match self.spec::<QuotaPolicy>("", QuotaPolicy::NAME) {
+            Some(policy) => policy.enforce,
+            None => self.cluster_version().allows(Gate::ENFORCED_QUOTAS),
+        }
     }
 }
 

@@ -44,7 +44,8 @@ pub(crate) struct Flags {
     /// How long to wait for each role
     #[arg(long, value_name = "TIME", default_value = ROLE_TIMEOUT, value_parser = spans::parse_typed, conflicts_with = "step")]
     timeout: Duration,
-    /// Only show which processes aren't upgraded yet, and which features wait for --finalize
+    /// Only show which processes aren't upgraded yet, which features wait for --finalize, and which settings of
+    /// new clusters this one lacks
     #[arg(long)]
     status: bool,
     /// Let all roles use this release's formats. After that, the previous release can't be started again
@@ -62,7 +63,7 @@ pub(crate) struct Flags {
 pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let master = Api::master(&flags.cluster.master);
     if flags.finalize {
-        status::finalize(&master, flags.force).await?;
+        status::finalize(&master, &flags).await?;
     } else if !flags.status {
         rollout::run(&master, &flags).await?;
     }

@@ -1,6 +1,6 @@
 //! `--status` and `--finalize`: what the leading master knows of an upgrade.
 
-use meros_api::masters::{FinalizeOrder, Pending, Upgrade};
+use meros_api::masters::{FinalizeOrder, Lack, Pending, Upgrade};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::facts;
@@ -12,9 +12,17 @@ use serde_json::json;
 use super::hosts::{Host, Hosts};
 use super::{Flags, plan};
 
-pub(super) async fn finalize(master: &Api, force: bool) -> Result<(), Failure> {
-    let order = json!(FinalizeOrder { force });
-    master.call(Method::POST, "/masters/finalize", Some(&order)).await.map(drop).map_err(explain)
+/// How many agents a row of the table names.
+const NAMED_MAX: usize = 5;
+
+pub(super) async fn finalize(master: &Api, flags: &Flags) -> Result<(), Failure> {
+    let waiting = read(master).await?.waiting;
+    let order = json!(FinalizeOrder { force: flags.force });
+    master.call(Method::POST, "/masters/finalize", Some(&order)).await.map_err(explain)?;
+    if !flags.format.is_data() {
+        waiting.iter().for_each(|feature| outln!("turned on: {feature}"));
+    }
+    Ok(())
 }
 
 pub(super) async fn show(master: &Api, flags: &Flags) -> Result<(), Failure> {
@@ -86,4 +94,20 @@ fn print(upgrade: Upgrade) {
         true => "all processes run this release",
         false => "all processes run this release: `meros upgrade --finalize` ends the upgrade",
     });
+    if !upgrade.lacking.is_empty() {
+        outln!();
+        print_lacks(upgrade.lacking);
+    }
+}
+
+fn print_lacks(lacks: Vec<Lack>) {
+    let mut table = Table::new(&["NEW CLUSTERS HAVE", "BUT NOT"]);
+    for Lack { setting, mut names } in lacks {
+        if names.len() > NAMED_MAX {
+            let more = names.split_off(NAMED_MAX).len();
+            names.push(format!("and {more} more"));
+        }
+        table.row(vec![setting, names.join(", ")]);
+    }
+    table.print("");
 }
