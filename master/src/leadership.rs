@@ -229,6 +229,7 @@ fn start_features(
     secrets.lead(Arc::<Api>::downgrade(&api));
     term.spawn(Arc::clone(&api.namespaces).run());
     term.spawn(dead_masters::remove_replaced(Arc::clone(term), config.dead_master_timeout));
+    term.spawn(services::report_cut_links(Arc::clone(term), api.endpoints.clone()));
     term.spawn(trust::theft::leave_stolen_authorities(Arc::clone(term)));
     let allows_root = config.root_submissions && !term.guard.has_acls();
     let links = AgentLinkServer::new(AgentLinkService::new(Arc::clone(&api), allows_root))

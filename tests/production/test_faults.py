@@ -10,6 +10,7 @@ import contextlib
 import json
 import os
 import shutil
+import socket
 import sys
 import tempfile
 import time
@@ -19,7 +20,7 @@ from pathlib import Path
 
 from cluster import PORT, SETUP, Cluster, kill, long_test, wait_for
 from hosts import Lan
-from load import REDIS, WEB, Client, Load, deploy
+from load import REDIS, REDIS_PORT, WEB, Client, Load, deploy
 from visitors import ZONE, Visitors
 
 # Less than the timeouts of pings and heartbeats, which are 30 s and more.
@@ -241,6 +242,25 @@ class Faults(unittest.TestCase):
         silent.reconnect()
         self.recover()
         self.assert_stack_undisturbed()
+
+    # An agent is unreachable only after 90 s.
+    @long_test
+    def test_a_broken_link_to_the_leader_leaves_the_database_in_service(self):
+        leader, host = self.cluster.leader(), self.database_host
+        host.run(f"nft add table ip cut; nft add chain ip cut in '{{ type filter hook input priority -500; }}'; "
+                 f"nft add rule ip cut in ip saddr {leader.address} drop")
+        try:
+            wait_for("the cause", lambda: "other masters hear it" in self.cluster.meros("status"), 60)
+            time.sleep(self.began + 110 - time.monotonic())
+            self.assertEqual(self.cluster.tasks(REDIS), self.redis)
+            for entry in set(self.cluster.hosts) - {leader}:
+                with socket.create_connection((entry.address, REDIS_PORT), timeout=5) as database:
+                    database.sendall(b"PING\r\n")
+                    self.assertEqual(database.recv(16), b"+PONG\r\n", entry.name)
+        finally:
+            host.run("nft delete table ip cut")
+        self.recover()
+        self.assertEqual(self.cluster.tasks(REDIS), self.redis)
 
     # The next test cuts the power of that host too.
     @long_test

@@ -94,6 +94,8 @@ pub enum Input {
     AgentSuspected { agent: AgentId },
     /// They have stopped for long, and the host answers no probe.
     AgentHostDead { agent: AgentId },
+    /// Only the way between this master and the agent's host is broken: other masters hear it.
+    AgentCutOff { agent: AgentId },
     /// The agent shuts down and won't come back.
     AgentUnregister { link: LinkRef, reason: String },
     /// Data from an executor to its scheduler. Best effort, as in Mesos.

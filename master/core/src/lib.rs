@@ -236,6 +236,7 @@ impl Core for Master {
             }
             Input::AgentPong { link, sequence } => self.pong(now, link, sequence, out),
             Input::AgentSuspected { agent } => self.suspect(now, &agent, out),
+            Input::AgentCutOff { agent } => self.excuse_missed_pings(now, &agent, out),
             Input::AgentHostDead { agent } => self.presume_host_dead(agent, out),
             Input::AgentUnregister { link, reason } => self.unregister(now, link, reason, out),
             Input::AgentExecutorMessage { link, framework, executor, data } => {

@@ -110,6 +110,10 @@ pub struct AgentView {
     pub id: AgentId,
     pub spec: Arc<AgentSpec>,
     pub connected: bool,
+    /// Whether it is on its way to being unreachable.
+    pub has_missed_pings: bool,
+    /// Whether only other masters have heard it since its last answer.
+    pub is_cut_off: bool,
     /// Whether the agent may be offered.
     pub active: bool,
     /// Whether operators have deactivated or drained the agent.

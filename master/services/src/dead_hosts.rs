@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 /// Long enough for a lost first packet to be sent again.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-const PROBES_AT_ONCE: usize = 512;
+pub(super) const PROBES_AT_ONCE: usize = 512;
 
 /// Probes the hosts of overdue agents, and names the dead ones to the core.
 pub(super) async fn report(
@@ -37,7 +37,7 @@ pub(super) async fn report(
     }
 }
 
-async fn is_dead(address: SocketAddr) -> bool {
+pub(super) async fn is_dead(address: SocketAddr) -> bool {
     match timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
         Ok(connected) => connected.is_err_and(|error| error.kind() == ErrorKind::HostUnreachable),
         Err(_) => true,

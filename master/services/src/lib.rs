@@ -34,6 +34,7 @@
 #![allow(missing_docs, reason = "internal crate: names and types document themselves")]
 
 mod awaiting;
+mod cut_links;
 mod dead_hosts;
 mod heartbeats;
 mod hub;
@@ -47,6 +48,7 @@ mod relay;
 mod service;
 mod viewer;
 
+pub use cut_links::report_cut_links;
 pub use feed::{Reports, start_feed};
 pub use hub::Hub;
 pub use relay::follow_leader;

@@ -79,6 +79,9 @@ pub fn trouble(id: &str, state: &str) -> Option<String> {
                 .to_owned()
         }
         "silent" => "its heartbeats have stopped".to_owned(),
+        "cut off" => "other masters hear it, but the leading one can't reach its host. Its tasks go on serving, and none \
+            starts or stops there: repair that link, or let another master lead with `meros master transfer`"
+            .to_owned(),
         "unreachable" => format!("its tasks may still run; {}", ways_out()),
         _ => format!("the master waits for it; {}", ways_out()),
     })
@@ -86,5 +89,5 @@ pub fn trouble(id: &str, state: &str) -> Option<String> {
 
 /// Whether the master hears nothing from an agent in this state.
 pub fn is_absent(state: &str) -> bool {
-    matches!(state, "silent" | "disconnected" | "reconnecting" | "unreachable")
+    matches!(state, "silent" | "cut off" | "disconnected" | "reconnecting" | "unreachable")
 }

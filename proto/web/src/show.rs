@@ -37,7 +37,9 @@ pub(crate) fn tone(state: &str) -> &'static str {
             "warn"
         }
         "failed" | "failing" | "error" | "lost" | "dropped" | "gone" | "down" => "bad",
-        "unhealthy" | "unreachable" | "disconnected" | "disk full" | "Docker down" => "bad",
+        "unhealthy" | "unreachable" | "cut off" | "disconnected" | "disk full" | "Docker down" => {
+            "bad"
+        }
         "valid" | "up" | "ok" => "good",
         "degraded" | "expiring" | "no gateway" => "warn",
         "expired" => "bad",

@@ -69,6 +69,8 @@ pub(crate) struct Pings {
     pub(crate) confirmed: bool,
     /// Its host fell silent, and it has answered no ping since. It isn't offered meanwhile.
     pub(crate) is_suspect: bool,
+    /// Only other masters have heard it since its last answer.
+    pub(crate) is_cut_off: bool,
     /// Another boot has tried to register with its id, and it has answered no ping since.
     pub(crate) challenge: Option<Challenge>,
 }
@@ -258,6 +260,8 @@ fn view_of(agent: &Agent, registry: &State) -> AgentView {
         id: agent.id.clone(),
         spec: Arc::clone(&agent.spec),
         connected: agent.link.is_some(),
+        has_missed_pings: agent.pings.missed > 0,
+        is_cut_off: agent.pings.is_cut_off,
         active: agent.is_active(registry),
         activity: registry.activity(&agent.id).unwrap_or_default(),
         draining_since: agent.draining_since,

@@ -7,6 +7,7 @@
 //! When an agent disconnects, its offers are rescinded. Its tasks stay as they are, except those of
 //! frameworks without checkpointing: see [`super::checkpoints`]. It becomes unreachable after as
 //! many ping intervals as a silent one. A suspect agent isn't offered until it answers a ping.
+//! One that is cut off only from this master doesn't become unreachable, because its tasks still serve.
 
 use meros_proto::ids::{AgentId, TaskId};
 use meros_proto::task_state::is_terminal;
@@ -85,6 +86,17 @@ impl Master {
         self.stop_offering(now, index, out);
     }
 
+    /// Begins to count missed pings anew. An answer since the probe prevails.
+    pub(crate) fn excuse_missed_pings(&mut self, now: Now, agent: &AgentId, out: &mut Out) {
+        let Some(index) = self.agents.by_id.get(agent).copied() else { return };
+        let Some(pings) = self.agents.pings_mut(index).filter(|pings| pings.missed > 0) else {
+            return;
+        };
+        (pings.missed, pings.is_cut_off) = (0, true);
+        self.cancel_unreachable(index);
+        self.suspect(now, agent, out);
+    }
+
     /// Tells frameworks that they needn't wait until the agent is unreachable. An answer since the probe prevails.
     pub(crate) fn presume_host_dead(&mut self, agent: AgentId, out: &mut Out) {
         let is_silent = match self.agents.by_id.get(&agent).and_then(|it| self.agents.get(*it)) {
@@ -114,7 +126,7 @@ impl Master {
             pings.missed = 0;
             pings.unanswered = sequence < pings.sequence;
             pings.confirmed = true;
-            pings.is_suspect = false;
+            (pings.is_suspect, pings.is_cut_off) = (false, false);
         }
         if let Some(id) = suspect {
             self.agents.dead_hosts.remove(&id);

@@ -162,6 +162,26 @@ fn a_suspect_agent_is_not_offered_until_it_answers_or_registers_again() {
 }
 
 #[test]
+fn an_agent_is_not_unreachable_while_other_masters_hear_it() {
+    let mut cluster = Cluster::new();
+    let (agent, _) = cluster.agent(TOTAL);
+    cluster.subscribe(aware());
+    let cut_off = || Input::AgentCutOff { agent: agent.id.clone() };
+    cluster.pong(&agent);
+    cluster.input(cut_off());
+    assert!(!cluster.view().agents[0].is_cut_off, "it has answered since the probe");
+    for _ in 0..10 {
+        cluster.wait(seconds(40));
+        assert!(cluster.view().agents[0].has_missed_pings);
+        cluster.input(cut_off());
+    }
+    let view = cluster.view();
+    assert!(view.agents[0].is_cut_off && view.agents[0].offered.is_empty());
+    cluster.wait(seconds(100));
+    assert_eq!(cluster.view().unreachable_agents.len(), 1);
+}
+
+#[test]
 fn a_second_link_replaces_the_first() {
     let mut cluster = Cluster::new();
     let (agent, _) = cluster.agent(TOTAL);

@@ -52,7 +52,13 @@ pub(super) fn of_agents(
         let id = agent.id.as_str();
         let is_silent = matches!(agent.state, "active" | "no resources" | "Docker down")
             && signs.reports.get(id).is_some_and(|report| report.is_suspect);
-        let state = if is_silent { "silent" } else { agent.state };
+        let is_cut_off = agent.registered.is_some_and(|agent| agent.is_cut_off)
+            && signs.reports.get(id).is_some_and(|report| report.is_relayed);
+        let state = match (is_cut_off, is_silent) {
+            (true, _) => "cut off",
+            (false, true) => "silent",
+            (false, false) => agent.state,
+        };
         let recorded = || {
             let read = api.masters.read_state(|it| it.state().location(agent.id).cloned());
             Some(read.ok()??.hostname)

@@ -61,6 +61,8 @@ pub struct Report {
     pub agent: String,
     pub address: SocketAddr,
     pub is_suspect: bool,
+    /// Whether a standby on another host has passed it on.
+    pub is_relayed: bool,
     /// How long ago it came.
     pub age: Duration,
     pub heartbeat: Heartbeat,
@@ -267,6 +269,7 @@ impl Liveness {
                     agent: id.clone(),
                     address: agent.address,
                     is_suspect: agent.state == State::Suspect,
+                    is_relayed: matches!(agent.state, State::Expected { via: Some(_), .. }),
                     age: self.now - agent.heard,
                     heartbeat: agent.heartbeat.clone()?,
                 })

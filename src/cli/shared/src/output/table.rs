@@ -124,6 +124,7 @@ pub fn painted(text: &str, colours: bool) -> String {
         | "TASK_GONE_BY_OPERATOR"
         | "TASK_UNKNOWN"
         | "disconnected"
+        | "cut off"
         | "inactive"
         | "disk full"
         | "Docker down"
