@@ -31,6 +31,7 @@ use meros_proto::trust::enrolment_server::EnrolmentServer;
 use meros_proto::trust::secret_peers_server::SecretPeersServer;
 use meros_runtime::client::role::RoleClient;
 use meros_runtime::clock::Clock;
+use meros_runtime::disk_probe::DiskProbe;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Bound, ListenError, Listener};
 use meros_runtime::spawn::{spawn, spawn_blocking};
@@ -349,6 +350,7 @@ async fn run_role(
             admission,
             sign_on,
             revocations,
+            disk: Arc::new(DiskProbe::start(&role.config.work_dir)),
             grpc,
             objects,
             blobs,

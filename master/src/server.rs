@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::TryFutureExt;
-use http::header::{AUTHORIZATION, HeaderName, HeaderValue};
+use http::header::{AUTHORIZATION, HeaderValue};
 use http::{Method, Request};
 use http_body_util::{BodyExt, Either};
 use hyper::body::Incoming;
@@ -18,6 +18,7 @@ use meros_master_term::log::raft::{
 use meros_master_term::trust::Revocations;
 use meros_master_usage::SAMPLING;
 use meros_proto::versions::{LOST_HEADER, MASTERS_HEADER};
+use meros_runtime::disk_probe::DiskProbe;
 use meros_runtime::http::browser::BrowserPolicy;
 use meros_runtime::server::{self, Connection, Listener};
 use meros_runtime::tls::Party;
@@ -69,6 +70,7 @@ pub(crate) struct SharedHandlers {
     pub(crate) admission: Admission,
     pub(crate) sign_on: Arc<SignOn>,
     pub(crate) revocations: Revocations,
+    pub(crate) disk: Arc<DiskProbe>,
     pub(crate) grpc: Routes,
     pub(crate) objects: BoxedFilter<(Response,)>,
     pub(crate) blobs: BoxedFilter<(Response,)>,
@@ -112,7 +114,7 @@ pub(crate) async fn serve(
         let opens_stream = is_subscribe(&request) || request.uri().path().starts_with(AGENTS);
         let named_status = opens_stream.then(|| status.clone());
         let succession = is_succession(&request).then(|| (status.clone(), stopping.clone()));
-        let vitals = vitals::is_asked(&request).then(|| vitals::own(&identities));
+        let vitals = vitals::is_asked(&request).then(|| vitals::own(&identities, &always.disk));
         let answer = async move {
             if let Some((status, stopping)) = succession {
                 let query = request.uri().query().unwrap_or_default();
@@ -172,9 +174,7 @@ pub(crate) async fn serve(
             if let Some(masters) = masters.and_then(|masters| masters.try_into().ok()) {
                 answer.headers_mut().insert(MASTERS_HEADER, masters);
             }
-            answer
-                .headers_mut()
-                .extend(vitals.map(|it| (HeaderName::from_static(vitals::HEADER), it)));
+            answer.headers_mut().extend(vitals.unwrap_or_default());
             if let Some(status) = named_status {
                 succession::name_term(&status.borrow(), answer.headers_mut());
             }

@@ -201,6 +201,16 @@ class Host:
         finally:
             shell(f"fsfreeze --unfreeze {self.disk}")
 
+    @contextlib.contextmanager
+    def deaf_to(self, other: Host) -> Iterator[None]:
+        """Breaks only the link between the two hosts."""
+        chain = f"type filter hook prerouting priority -500; ip saddr {other.address} drop;"
+        self.run(f"nft 'table ip deaf {{ chain all {{ {chain} }}; }}'")
+        try:
+            yield
+        finally:
+            self.run("nft delete table ip deaf")
+
     def limit(self, memory_bytes: int, processes: int) -> None:
         """Makes the host smaller than the machine, until it is switched off."""
         limits = {"memory.limit_in_bytes": memory_bytes, "memory.max": memory_bytes, "pids.max": processes}

@@ -247,9 +247,7 @@ class Faults(unittest.TestCase):
     @long_test
     def test_a_broken_link_to_the_leader_leaves_the_database_in_service(self):
         leader, host = self.cluster.leader(), self.database_host
-        host.run(f"nft add table ip cut; nft add chain ip cut in '{{ type filter hook input priority -500; }}'; "
-                 f"nft add rule ip cut in ip saddr {leader.address} drop")
-        try:
+        with host.deaf_to(leader):
             wait_for("the cause", lambda: "other masters hear it" in self.cluster.meros("status"), 60)
             time.sleep(self.began + 110 - time.monotonic())
             self.assertEqual(self.cluster.tasks(REDIS), self.redis)
@@ -257,8 +255,6 @@ class Faults(unittest.TestCase):
                 with socket.create_connection((entry.address, REDIS_PORT), timeout=5) as database:
                     database.sendall(b"PING\r\n")
                     self.assertEqual(database.recv(16), b"+PONG\r\n", entry.name)
-        finally:
-            host.run("nft delete table ip cut")
         self.recover()
         self.assertEqual(self.cluster.tasks(REDIS), self.redis)
 
@@ -355,6 +351,32 @@ class Faults(unittest.TestCase):
 
     # A busy machine adds stalls of its own, and requests are held only for seconds.
     @long_test
+    @long_test
+    def test_a_frozen_gateway_is_named(self):
+        server = self.cluster.servers[0]
+        pid = server.children(SETUP)["gateway"]
+        server.run(f"kill -STOP {pid}")
+        try:
+            wait_for("its name", lambda: " gateway down " in self.cluster.meros("status"), 30)
+        finally:
+            server.run(f"kill -CONT {pid}")
+        wait_for("its return", lambda: " gateway down " not in self.cluster.meros("status"))
+        self.recover()
+
+    def test_hung_disks_are_named(self):
+        standby = next(host for host in self.cluster.servers if host not in (self.cluster.leader(), self.cluster.marathon_leader()))
+        hosts = (standby, self.database_host)
+
+        def named():
+            rows = [row for row in self.cluster.meros("status").splitlines() if " disk hangs " in row]
+            return {host for host in hosts for row in rows if row.split()[0] == host.address}
+
+        with standby.stalled_disk(), self.database_host.stalled_disk():
+            wait_for("both disks", lambda: named() == set(hosts), 40)
+            self.report(f"named after {time.monotonic() - self.began:.0f} s")
+        wait_for("their end", lambda: not named())
+        self.recover()
+
     def test_a_command_outlasts_a_stall_of_all_servers_disks(self):
         with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stalls:
             for host in self.cluster.servers:

@@ -1,6 +1,7 @@
-//! Tells the masters every second that this host is alive, what its clock shows, and which frontends it couldn't open.
+//! Tells the masters every second that this host is alive, what its clock shows, and which of its parts fail.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use meros_proto::services::{FailedFrontend, Heartbeat, WatchRequest};
@@ -16,7 +17,7 @@ const FAREWELL: Duration = Duration::from_millis(200);
 
 /// What heartbeats say. Clones are the same one.
 #[derive(Clone)]
-pub(crate) struct Heartbeats(watch::Sender<Heartbeat>);
+pub struct Heartbeats(watch::Sender<Heartbeat>);
 
 impl Heartbeats {
     /// `publish_address` is `None` without a load balancer.
@@ -54,6 +55,16 @@ impl Heartbeats {
 
     pub(crate) fn set_failed(&self, failed: Vec<FailedFrontend>) {
         self.0.send_if_modified(|it| std::mem::replace(&mut it.failed, failed) != it.failed);
+    }
+
+    /// Names the folder of a disk that hangs, and says whether the syslog server is out of reach.
+    pub fn set_troubles(&self, hung_folder: Option<&Path>, syslog_fails: bool) {
+        let hung_folder = hung_folder.map(|path| path.display().to_string()).unwrap_or_default();
+        self.0.send_if_modified(|heartbeat| {
+            (heartbeat.hung_folder, heartbeat.syslog_fails) = (hung_folder, syslog_fails);
+            // The next regular one is early enough.
+            false
+        });
     }
 
     /// Asks the leader for a grace period.

@@ -35,6 +35,7 @@ mod private_ports;
 pub use context::AgentContext;
 pub use dns::{FALLBACK_VERB, FallbackSettings, Resolver, respond_from_sample, run_fallback};
 pub use flags::Flags;
+pub use heartbeat::Heartbeats;
 pub use private_ports::PrivatePorts;
 pub use publisher::MemberNames;
 pub use run::{Services, start};

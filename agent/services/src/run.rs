@@ -137,6 +137,10 @@ pub async fn start(flags: Flags, agent: AgentContext) -> Option<Services> {
 }
 
 impl Services {
+    pub fn heartbeats(&self) -> Heartbeats {
+        self.heartbeats.clone()
+    }
+
     /// Stops serving. Unless the agent `is_leaving` for good, the kernel keeps forwarding.
     pub async fn stop(mut self, is_leaving: bool) {
         if !is_leaving {

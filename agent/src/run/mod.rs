@@ -6,6 +6,7 @@ mod features;
 mod networks;
 mod recovery;
 mod serving;
+mod troubles;
 mod trust;
 mod upkeep;
 
@@ -242,6 +243,10 @@ async fn run_role(
     }
     if let Some(forwarder) = forwarder {
         upkeep.spawn("syslog", |done| forwarder.run(inbox.clone().into(), done));
+    }
+    if let Some(services) = &services {
+        let (folder, heartbeats) = (work_dir.path().to_owned(), services.heartbeats());
+        upkeep.spawn_until_stop("troubles", troubles::watch(folder, syslog.clone(), heartbeats));
     }
     upkeep.spawn("oversubscription", |done| {
         oversubscription::run(config.oversubscription.clone(), inbox.clone(), done)

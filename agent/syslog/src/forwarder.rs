@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::{io, mem};
 
@@ -84,6 +85,11 @@ impl Handle {
         };
         // Fails only when the agent stops. The next one finds the container in the core.
         let _ = events.send(event);
+    }
+
+    /// Whether the last connection to the server has failed.
+    pub fn is_failing(&self) -> bool {
+        self.0.iter().any(|(_, shared)| shared.metrics.is_failing.load(Relaxed))
     }
 
     /// Its part of the agent's metrics.

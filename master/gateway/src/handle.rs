@@ -1,5 +1,6 @@
 //! The routing of one leadership, which its sources, the gateways' streams and the API share.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -38,15 +39,18 @@ pub struct Gateways {
     pub(super) agents: Mutex<routed_tasks::Recipients>,
     pub(super) used_codes: Mutex<UsedCodes>,
     pub(super) watches: Arc<Watches>,
+    /// The host names of those that have stopped reporting over an open connection, until they connect again.
+    pub(super) hung: Mutex<BTreeSet<String>>,
     pages: Changes,
 }
 
 impl Gateways {
     pub fn new(secrets: Arc<Secrets>, pages: Changes) -> Arc<Self> {
-        let (routing, changed, reported, replan, agents, watches) = Default::default();
+        let (routing, changed, reported, replan, agents, watches, hung) = Default::default();
         let used_codes = Mutex::new(UsedCodes::new());
         Arc::new(Self {
             secrets,
+            hung,
             routing,
             changed,
             reported,
@@ -56,6 +60,11 @@ impl Gateways {
             watches,
             pages,
         })
+    }
+
+    /// The host names of the gateways that were dropped for their silence, and aren't back.
+    pub fn hung(&self) -> BTreeSet<String> {
+        lock(&self.hung).clone()
     }
 
     /// `routes` are the keys of those that lead to `app`. `None`: too many are watching.

@@ -15,6 +15,7 @@ use meros_master_term::callers::{admits_agent, is_private};
 use meros_master_usage::Usage;
 use meros_runtime::server::Connection;
 use meros_runtime::spawn::spawn;
+use meros_runtime::sync::lock;
 use meros_runtime::tls::Party;
 use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -78,11 +79,13 @@ impl GatewayLink for GatewayService {
         meros_proto::versions::check_release(&hello.version).map_err(Status::permission_denied)?;
         self.term.confirm_leadership().await?;
         info!(hostname = ?hello.hostname, "a gateway connected");
+        let hostname = hello.hostname.clone();
+        lock(&self.gateways.hung).remove(&hostname);
         let id = self.gateways.routing().add_gateway(hello).map_err(Status::resource_exhausted)?;
         let link = Link { service: self.clone(), id };
         link.take(first);
         // In a task of its own, since the stream isn't polled while the gateway doesn't read.
-        let reading = AbortOnDropHandle::new(spawn(link.read(reports)));
+        let reading = AbortOnDropHandle::new(spawn(link.read(reports, hostname)));
         let updates = stream::unfold(Arc::clone(&self.gateways), move |gateways| async move {
             Some((Ok(next_update(&gateways, id).await?), gateways))
         });
@@ -139,10 +142,15 @@ impl GatewayService {
 
 impl Link {
     /// Returns when the gateway or this leadership has ended.
-    async fn read(self, mut reports: Streaming<Report>) {
+    async fn read(self, mut reports: Streaming<Report>, hostname: String) {
         let reading = async {
+            let mut heard = Instant::now();
             while let Some(report) = next_report(&mut reports).await {
+                heard = Instant::now();
                 self.take(report);
+            }
+            if heard.elapsed().as_secs() >= SILENCE_SECONDS_MAX {
+                lock(&self.service.gateways.hung).insert(hostname);
             }
         };
         tokio::select! {

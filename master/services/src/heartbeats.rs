@@ -64,7 +64,9 @@ impl Arrivals {
     pub(super) fn put(&self, id: SubscriberId, mut heartbeat: Heartbeat) {
         heartbeat.failed.truncate(FAILED_MAX);
         let texts = heartbeat.failed.iter_mut().flat_map(|it| [&mut it.frontend, &mut it.cause]);
-        for text in texts.chain([&mut heartbeat.address, &mut heartbeat.publish_address]) {
+        let own =
+            [&mut heartbeat.address, &mut heartbeat.publish_address, &mut heartbeat.hung_folder];
+        for text in texts.chain(own) {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
         }
         self.lock().insert(id, heartbeat);

@@ -12,6 +12,7 @@ use meros_master_term::objects::{system_host, system_user};
 use meros_master_term::store::ABSENCE;
 use meros_objects::kinds::token::Token;
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
+use meros_proto::caller::Caller;
 use meros_proto::time::Timestamp;
 use meros_services::liveness::{Brake, Report};
 
@@ -31,6 +32,8 @@ pub(super) struct Signs {
     /// Those of servers without an agent, by their addresses.
     pub(super) servers: BTreeMap<String, Vitals>,
     pub(super) absent_frameworks: Vec<AbsentFramework>,
+    /// The addresses of servers whose gateway has fallen silent, although their master hasn't.
+    hung_gateways: Vec<String>,
     /// Set while dead hosts would be replaced, but for the silence of many.
     brake: Option<Brake>,
 }
@@ -55,6 +58,7 @@ impl Signs {
             reports: reports.into_iter().map(|it| (it.agent.to_string(), it)).collect(),
             servers,
             absent_frameworks: absent_frameworks(api, &masters),
+            hung_gateways: hung_gateways(api, &masters),
             brake: brake.filter(|_| api.objects.read(|it| it.table.replaces_dead_hosts())),
         }
     }
@@ -71,6 +75,7 @@ impl Signs {
                     Vitals::of_agent(report, now),
                     now,
                 ));
+                all.extend(of_syslog(&agent.spec.hostname, report));
             }
         }
         for (address, vitals) in &self.servers {
@@ -83,6 +88,10 @@ impl Signs {
                 ABSENCE.as_secs()
             );
             trouble(address, &Trouble::down(name), detail)
+        }));
+        all.extend(self.hung_gateways.iter().map(|address| {
+            let detail = "it has stopped reporting, and visitors of this server may get no answer: restart it there";
+            trouble(address, &Trouble::down("gateway"), detail.to_owned())
         }));
         all
     }
@@ -123,6 +132,19 @@ fn absent_frameworks(api: &Api, masters: &[SocketAddr]) -> Vec<AbsentFramework> 
     absent.collect()
 }
 
+/// After `meros init`, a gateway is named by its address.
+fn hung_gateways(api: &Api, masters: &[SocketAddr]) -> Vec<String> {
+    let hung = api.gateways.hung();
+    let servers = BTreeSet::from_iter(masters.iter().map(|master| master.ip().to_string()));
+    if hung.is_disjoint(&servers) {
+        return Vec::new();
+    }
+    // The old connection of a host that has rebooted falls silent after the new one has begun.
+    let view = api.gateways.view(&api.guard, &Caller::default(), None).unwrap_or_default();
+    let is_back = |name: &String| view.gateways.iter().any(|gateway| gateway.hostname == *name);
+    hung.intersection(&servers).filter(|name| !is_back(name)).cloned().collect()
+}
+
 fn of_duplicate(agent: &AgentView, now: Timestamp) -> Option<Trouble> {
     let duplicate = agent.duplicate.filter(|it| it.seen + DUPLICATE_SHOWN > now)?;
     let (from, own) = (
@@ -134,6 +156,12 @@ fn of_duplicate(agent: &AgentView, now: Timestamp) -> Option<Trouble> {
          wrong one"
     );
     Some(trouble(&agent.spec.hostname, "duplicate", detail))
+}
+
+fn of_syslog(host: &str, report: &Report) -> Option<Trouble> {
+    let detail =
+        "the output of its tasks doesn't reach `--syslog-address`: the agent's log says why";
+    report.heartbeat.syslog_fails.then(|| trouble(host, "syslog failing", detail.to_owned()))
 }
 
 fn of_vitals(
@@ -158,7 +186,14 @@ fn of_vitals(
                 format!("it expires at {until}, and isn't renewed: the {role}'s log says why"),
             )
         });
-    of_clock.into_iter().chain(of_certificate)
+    let of_disk = vitals.disk_hangs.then(|| {
+        let detail = format!(
+            "a disk of the {role}'s work directory takes no writes, so all that writes to it waits: the kernel's log \
+             there may say why"
+        );
+        trouble(host, "disk hangs", detail)
+    });
+    of_disk.into_iter().chain(of_clock).chain(of_certificate)
 }
 
 fn trouble(name: &str, state: &str, detail: String) -> Trouble {

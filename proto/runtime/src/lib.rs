@@ -8,7 +8,7 @@
 //! responses, [`tls`] authenticates the cluster's hosts, [`client`] sends health checks to tasks,
 //! [`task_output`] writes their output, and [`files`] exposes logs and sandboxes. [`work_dir`],
 //! [`private`], [`process_tree`], [`whole_file`], [`host_name`], [`sync`], [`backoff`],
-//! [`logging`], [`metrics`] and [`byte_limit`] are small helpers.
+//! [`logging`], [`metrics`], [`disk_probe`] and [`byte_limit`] are small helpers.
 //!
 //! Contains no role's decisions or APIs.
 //!
@@ -27,6 +27,7 @@ pub mod whole_file;
 
 pub mod backoff;
 pub mod byte_limit;
+pub mod disk_probe;
 pub mod follow;
 pub mod host_name;
 pub mod logging;

@@ -84,6 +84,7 @@ async fn lego_orders_wildcards_with_the_clusters_account() {
     site.serve("/web").await;
     site.admin("route create a --domain *.any.test --to web").await;
     site.ends(None, &(pebble.set() + " --dns nobody"), 1, "not yet supported").await;
+    site.ends(None, &(pebble.set() + " --dns cloudflare"), 1, "built without cloudflare").await;
     site.admin(&(pebble.set() + &pebble.dns_options(&site.home, "wrong-password"))).await;
     site.says("status", "exit status 3").await;
 

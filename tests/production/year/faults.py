@@ -52,4 +52,39 @@ def fill_a_disk(world: World) -> None:
     world.act(host, "free_disk")
 
 
-ALL = [kill_a_role, kill_a_launcher, cut_off_a_host, cut_the_power, lose_the_quorum, fill_a_disk]
+def hang_a_disk(world: World) -> None:
+    host = world.victim(world.cluster.hosts)
+    world.harmed.add(host)
+    world.note(f"# the disk of {host.name} hangs")
+    with host.stalled_disk():
+        world.sleep(world.random.choice((8, 45)))
+
+
+def freeze_a_role(world: World) -> None:
+    host = world.victim(world.cluster.hosts)
+    role, pid = world.random.choice(sorted(host.children(SETUP).items()))
+    world.harmed.add(host)
+    world.run(host, f"kill -STOP {pid} # {role}")
+    world.sleep(world.random.choice((8, 45)))
+    world.run(host, f"kill -CONT {pid}")
+
+
+def break_a_link(world: World) -> None:
+    server, agent = world.random.choice(world.cluster.servers), world.victim(world.cluster.agents)
+    world.harmed.update((server, agent))
+    world.note(f"# {agent.name} doesn't hear {server.name}")
+    with agent.deaf_to(server):
+        world.sleep(world.random.choice((20, 110)))
+
+
+ALL = [
+    kill_a_role,
+    kill_a_launcher,
+    freeze_a_role,
+    cut_off_a_host,
+    break_a_link,
+    cut_the_power,
+    lose_the_quorum,
+    fill_a_disk,
+    hang_a_disk,
+]

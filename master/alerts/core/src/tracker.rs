@@ -16,6 +16,18 @@ use meros_objects::kinds::alert_receiver::Alert;
 use meros_objects::problem::{Problem, ProblemKind};
 use meros_proto::time::{Mono, Now};
 
+/// With the default delay, these are sent within a minute of their cause.
+const URGENT: [(ProblemKind, &str); 7] = [
+    (ProblemKind::Agent, "disk full"),
+    (ProblemKind::Agent, "silent"),
+    (ProblemKind::Host, "gateway down"),
+    (ProblemKind::Host, "disk hangs"),
+    (ProblemKind::Master, "silent"),
+    (ProblemKind::Framework, "unchecked"),
+    (ProblemKind::Usage, "disk filling"),
+];
+const URGENT_DELAY: Duration = Duration::from_secs(20);
+
 /// The most alerts of a receiver. One more counts the others.
 const ALERTS_MAX: usize = 100;
 const NAME_CHARS_MAX: usize = 200;
@@ -61,7 +73,8 @@ impl Tracker {
         for mut current in by_subject(&observation.problems) {
             let presence =
                 Presence::after(before.remove(&subject_of(&current)), &current, now.mono);
-            let has_lasted = |since: &Mono| now.mono.since(*since) >= self.delay;
+            let delay = self.delay_of(&current);
+            let has_lasted = |since: &Mono| now.mono.since(*since) >= delay;
             let lasting = presence.states.iter().filter(|(_, since)| has_lasted(since));
             let lasting = Vec::from_iter(lasting.map(|(state, _)| state));
             let subject = subject_of(&current);
@@ -78,6 +91,14 @@ impl Tracker {
             self.count_others(now, left_out, alerts);
         }
         self.end_absent(now, &observation.incomplete, alerts);
+    }
+
+    /// The delay hides deployments and restarts, which neither stop a disk nor silence a role.
+    fn delay_of(&self, alert: &Alert) -> Duration {
+        let is_urgent = URGENT.iter().any(|(kind, state)| {
+            kind.name() == alert.kind && alert.states.iter().any(|own| own == state)
+        });
+        if is_urgent { self.delay.min(URGENT_DELAY).max(self.delay / 3) } else { self.delay }
     }
 
     fn count_others(&mut self, now: Now, count: usize, alerts: &mut Vec<Alert>) {
@@ -251,6 +272,24 @@ mod tests {
             ("a return before the end is taken", ["aaa...aaaa", "   xxxxxx", "..a......a"]),
         ] {
             assert_eq!(taken(seen, events), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn a_hung_disk_is_sent_sooner_than_a_silent_app() {
+        let problems = vec![
+            Problem::new(ProblemKind::Host, "node1", "disk hangs", "why"),
+            problem("/web", "silent"),
+        ];
+        let observation = Observation { problems, incomplete: Vec::new() };
+        for (delay, expected) in [(5, [5, 5]), (60, [20, 60]), (600, [200, 600])] {
+            let (mut tracker, mut alerts) = (Tracker::new(Duration::from_secs(delay)), Vec::new());
+            let mut opened = Vec::new();
+            for second in 0..=600 {
+                tracker.observe(at(second), &observation, &mut alerts);
+                opened.resize(alerts.len(), second);
+            }
+            assert_eq!((opened, &*alerts[0].name), (expected.to_vec(), "node1"));
         }
     }
 

@@ -13,7 +13,7 @@ use super::client::{Client, is_problem};
 /// Returns the account's URL and credentials. It keeps the present account if that is still valid for `spec`.
 pub async fn register(secrets: &Secrets, spec: &AcmeAccount) -> Result<(String, Vec<u8>), String> {
     if let Some(dns) = &spec.dns {
-        super::lego::check(dns).await?;
+        super::lego::check(spec, dns).await?;
     }
     let client = Client::new(spec).await?;
     let contacts = Vec::from_iter(spec.emails.iter().map(|it| format!("mailto:{it}")));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::{env, fs};
 
@@ -23,9 +23,20 @@ const INHERITED: [&str; 7] =
     ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"];
 
 /// Checks that this master has lego, and lego the provider.
-pub(super) async fn check(dns: &DnsSettings) -> Result<(), String> {
-    let folder = tempfile::tempdir().map_err(failed)?;
-    run(lego(folder.path()).args(["dnshelp", "--code", &dns.provider]), &BTreeMap::new()).await
+pub(super) async fn check(spec: &AcmeAccount, dns: &DnsSettings) -> Result<(), String> {
+    let (folder, provider) = (tempfile::tempdir().map_err(failed)?, &dns.provider);
+    let folder = folder.path();
+    run(lego(folder).args(["dnshelp", "--code", provider]), &BTreeMap::new()).await?;
+    // Debian's help also has the providers that its build leaves out. lego looks for the provider before it reads
+    // the request, which doesn't exist, so it orders nothing.
+    write_registration(folder, &spec.directory, &spec.directory).map_err(failed)?;
+    let mut trial = order(folder, spec, ["--dns", provider, "--csr", "none"].into()).await?;
+    match run(&mut trial, &BTreeMap::new()).await {
+        Err(why) if why.contains("unrecognized DNS provider") => Err(format!(
+            "this lego was built without {provider}: install a release of its makers on every server"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the chain and the key in PEM.
@@ -44,29 +55,43 @@ pub(super) async fn obtain(
     let variables: BTreeMap<String, String> = serde_json::from_str(&variables).unwrap_or_default();
     let folder = tempfile::tempdir().map_err(failed)?;
     let url = account.status["url"].as_str().unwrap_or_default();
-    write_account(folder.path(), &spec.directory, url, credentials).map_err(failed)?;
+    write_registration(folder.path(), &spec.directory, url)
+        .and_then(|account| write_key(&account, credentials))
+        .map_err(failed)?;
 
-    let mut command = lego(folder.path());
+    let mut options = vec!["--dns", &dns.provider, "--domains", domain];
+    options.extend(dns.options.iter().map(String::as_str));
+    let mut command = order(folder.path(), &spec, options).await?;
     command.envs(&variables);
-    if let Some(authority) = &spec.authority {
-        fs::write(folder.path().join("authority.pem"), authority).map_err(failed)?;
-        command.envs([
-            ("LEGO_CA_CERTIFICATES", "authority.pem"),
-            ("LEGO_CA_SYSTEM_CERT_POOL", "true"),
-        ]);
-    }
-    command.args(["--path", ".", "--accept-tos", "--email", EMAIL, "--server", &spec.directory]);
-    if let Some(id) = &spec.eab_key_id {
-        // It wants the option, but uses no binding for an account that exists.
-        command.args(["--eab", "--kid", id]);
-    }
-    command.args(["--dns", &dns.provider, "--domains", domain]).args(&dns.options).arg("run");
     run(&mut command, &variables).await?;
     let read = |ending| {
         let name = format!("certificates/{}.{ending}", domain.replace('*', "_"));
         fs::read_to_string(folder.path().join(name)).map_err(failed)
     };
     Ok(format!("{}\n{}", read("crt")?, read("key")?))
+}
+
+/// The command `run` with the account that is in `folder`. lego 4 takes its options before that word, and lego 5 after it.
+async fn order(folder: &Path, spec: &AcmeAccount, options: Vec<&str>) -> Result<Command, String> {
+    let mut command = lego(folder);
+    if let Some(authority) = &spec.authority {
+        fs::write(folder.join("authority.pem"), authority).map_err(failed)?;
+        command.envs([
+            ("LEGO_CA_CERTIFICATES", "authority.pem"),
+            ("LEGO_CA_SYSTEM_CERT_POOL", "true"),
+        ]);
+    }
+    let account = ["--path", ".", "--accept-tos", "--email", EMAIL, "--server", &spec.directory];
+    // Debian's build has no number, but only lego 5 has this command.
+    let is_lego_5 = run(lego(folder).args(["help", "migrate"]), &BTreeMap::new()).await.is_ok();
+    if is_lego_5 {
+        command.arg("run").args(account).args(options);
+    } else {
+        // It wants the option, but uses no binding for an account that exists.
+        let binding = spec.eab_key_id.iter().flat_map(|id| ["--eab", "--kid", id]);
+        command.args(account).args(binding).args(options).arg("run");
+    }
+    Ok(command)
 }
 
 fn failed(error: io::Error) -> String {
@@ -96,21 +121,31 @@ async fn run(command: &mut Command, secret: &BTreeMap<String, String>) -> Result
     Err(format!("lego has failed: {last}"))
 }
 
-/// As lego 4 stores an account that it has registered.
-fn write_account(top: &Path, directory: &str, url: &str, credentials: &[u8]) -> io::Result<()> {
+/// Has the fields with which lego 4 and lego 5 store an account that they have registered. Returns its folder.
+fn write_registration(top: &Path, directory: &str, url: &str) -> io::Result<PathBuf> {
     let host = directory.trim_start_matches("https://").split('/').next().unwrap_or_default();
     let folder = top.join("accounts").join(host.replace(':', "_")).join(EMAIL);
     meros_runtime::private::make_folder_with_mode(&top.join("certificates"), 0o700)?;
     meros_runtime::private::make_folder_with_mode(&folder.join("keys"), 0o700)?;
-    let registration = json!({"body": {"status": "valid"}, "uri": url});
-    let account = json!({"email": EMAIL, "registration": registration});
+    let registration =
+        json!({"body": {"status": "valid"}, "uri": url, "status": "valid", "accountURL": url});
+    let account = json!({
+        "id": EMAIL, "email": EMAIL, "keyType": "EC256", "server": directory, "registration": registration
+    });
     fs::write(folder.join("account.json"), account.to_string())?;
+    Ok(folder)
+}
+
+/// lego 4 looks in the subfolder `keys`, and lego 5 in the account's own folder.
+fn write_key(account: &Path, credentials: &[u8]) -> io::Result<()> {
     let key = key_in_sec1(credentials)
         .ok_or_else(|| io::Error::other("the account's key is unusable"))?;
     let key = BASE64_STANDARD.encode(key);
-    let path = folder.join("keys").join(format!("{EMAIL}.key"));
-    let mut file = fs::File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    writeln!(file, "-----BEGIN EC PRIVATE KEY-----\n{key}\n-----END EC PRIVATE KEY-----")
+    [account.join("keys"), account.to_owned()].iter().try_for_each(|folder| {
+        let path = folder.join(format!("{EMAIL}.key"));
+        let mut file = fs::File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        writeln!(file, "-----BEGIN EC PRIVATE KEY-----\n{key}\n-----END EC PRIVATE KEY-----")
+    })
 }
 
 /// The account's key of P-256 in the form of RFC 5915, since older releases of lego don't read PKCS #8.
