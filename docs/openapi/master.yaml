@@ -601,6 +601,7 @@ paths:
                   lost: {type: array, items: {type: string}, description: No server that has answered has all of their parts}
                   endangered: {type: array, items: {type: string}, description: Fewer than a majority of the servers have them}
                   silent_servers: {type: array, items: {type: string}}
+                  incomplete_servers: {type: array, items: {type: string}, description: They have yet to fetch what another server has}
         default: {$ref: '#/components/responses/Error'}
   /images/digest:
     get:
@@ -1363,6 +1364,7 @@ components:
         role: {enum: [leader, standby, observer]}
         active: {type: boolean}
         lag: {type: integer}
+        store_lag: {type: [integer, 'null'], description: The same for the state store; null while another master leads that}
     Order: {type: object, required: [master], properties: {master: {type: string}}}
     Explanation:
       type: object

@@ -1,10 +1,11 @@
 //! What set-up asks of the masters, as the cluster's administrator. Each call is one attempt, and can be repeated.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use meros_access::api_token;
 use meros_api::hosts::{Hosts, Trouble};
+use meros_api::images::Copies;
 use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RecoveryKeyOrder};
 use meros_cli::{Api, Failure, join_token, upgrade};
 use meros_master::backup::RecoveryKey;
@@ -50,6 +51,12 @@ impl Admin {
 
     pub(super) async fn masters(&self) -> Result<Masters, Failure> {
         self.api.get("/masters").await
+    }
+
+    /// Whether the master at `address` has yet to fetch images. False if the leader doesn't say.
+    pub(super) async fn lacks_images(&self, address: SocketAddr) -> bool {
+        let copies = self.api.get::<Copies>("/images/copies").await.unwrap_or_default();
+        copies.incomplete_servers.contains(&address.to_string())
     }
 
     pub(super) async fn cluster_version(&self) -> Result<u32, Failure> {

@@ -345,6 +345,9 @@ impl Start<'_> {
         }
         Mark::Moved.clear()?;
         Mark::Ready.set()?;
+        if let Some(admin) = admin.as_ref().filter(|_| reports && roles.contains(&Role::Master)) {
+            wait_for_images(admin).await?;
+        }
         match &admin {
             Some(admin) if reports && self.invitation.is_none() => self.welcome(admin).await?,
             _ if roles == [Role::Agent] => outln!("This host is an agent of the cluster."),
@@ -471,6 +474,19 @@ impl Start<'_> {
         let patience = self.options.timeout.max(Duration::from_secs(1));
         self.services.until(role, patience, attempt, || self.refused.set(Some(role))).await
     }
+}
+
+/// Otherwise an operator would reinstall the next server while this one is no copy yet. It has no limit, since the time
+/// depends on the images and the network.
+async fn wait_for_images(admin: &Admin) -> Result<(), Failure> {
+    let address = host::settings(Role::Master)?.master_address();
+    if admin.lacks_images(address).await {
+        outln!("This server works, and fetches the cluster's images if its disk has room.");
+        while admin.lacks_images(address).await {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+    Ok(())
 }
 
 fn store_context(masters: &Masters) -> Result<(), Failure> {

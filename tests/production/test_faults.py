@@ -234,11 +234,13 @@ class Faults(unittest.TestCase):
     def test_no_agent_is_taken_for_dead_when_a_standby_is_cut_off(self):
         leaders = (self.cluster.leader(), self.cluster.marathon_leader())
         silent = next(host for host in self.cluster.servers if host not in leaders)
+        self.assertIn("may go down", self.cluster.meros("master", "check"))
         silent.cut_off()
         while time.monotonic() - self.began < 8:
             services = self.cluster.read("/services")["services"]
             self.assertEqual([it for one in services for it in one["backends"] if it.get("suspect")], [])
             time.sleep(0.5)
+        self.assertRaisesRegex(AssertionError, "is silent", self.cluster.meros, "master", "check")
         silent.reconnect()
         self.recover()
         self.assert_stack_undisturbed()

@@ -27,6 +27,7 @@ impl Blobs {
         copies
             .silent_servers
             .extend(survey.0.iter().filter(|it| it.1.is_none()).map(|it| it.0.clone()));
+        copies.incomplete_servers = survey.incomplete();
         self.objects.read(|contents| {
             let table = &contents.table;
             for tag in table.list(Image::KIND.name, None).filter(|it| is_shown(&it.key.namespace)) {
@@ -87,6 +88,13 @@ impl Survey {
         others.filter(|missing| !missing.contains(blob)).count()
     }
 
+    /// A blob that nobody has makes no server incomplete.
+    fn incomplete(&self) -> Vec<String> {
+        let can_fetch = |blob: &String| self.holders(blob, "") > 0;
+        let lacking = self.0.iter().filter(|(_, missing)| missing.iter().flatten().any(can_fetch));
+        lacking.map(|(address, _)| address.clone()).collect()
+    }
+
     /// A master that doesn't answer takes no copy away.
     fn needed_from(&self, leaving: &str) -> usize {
         let Some((_, Some(own))) = self.0.iter().find(|it| it.0 == leaving) else { return 0 };
@@ -103,21 +111,23 @@ mod tests {
     #[test]
     fn a_master_is_needed_until_a_majority_of_the_rest_has_what_it_has() {
         // For each master the blobs that it lacks; `?` doesn't answer. The first one leaves.
-        for (masters, needed) in [
-            ("- - -", 0),
-            ("- a -", 1),
-            ("- ab", 2),
-            ("a a a", 0),
-            ("? a -", 0),
-            ("- a - - -", 0),
-            ("- a ? - -", 1),
+        for (masters, needed, incomplete) in [
+            ("- - -", 0, ""),
+            ("- a -", 1, "1"),
+            ("- ab", 2, "1"),
+            ("a a a", 0, ""),
+            ("? a -", 0, "1"),
+            ("- a - - -", 0, "1"),
+            ("- a ? - -", 1, "1"),
         ] {
             let lacks = |word: &str| {
                 (word != "?").then(|| word.matches(char::is_alphabetic).map(String::from).collect())
             };
             let all =
                 masters.split(' ').enumerate().map(|(at, word)| (at.to_string(), lacks(word)));
-            assert_eq!(Survey(all.collect()).needed_from("0"), needed, "{masters}");
+            let survey = Survey(all.collect());
+            assert_eq!(survey.needed_from("0"), needed, "{masters}");
+            assert_eq!(survey.incomplete().concat(), incomplete, "{masters}");
         }
     }
 }

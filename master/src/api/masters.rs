@@ -62,8 +62,7 @@ pub(crate) async fn answer(api: &Api, route: Route, mut request: Request) -> Res
         return upgrade::show(api, &request).await.unwrap_or_else(Rejection::into_response);
     }
     if is_read {
-        let view = serde_json::to_vec(&view(members, &api.store.node().membership().borrow()))
-            .expect("names and numbers are JSON");
+        let view = serde_json::to_vec(&view(members, api)).expect("names and numbers are JSON");
         return json(&request, view);
     }
     // POST and not GET, because a backup contains the authority's private key.
@@ -231,7 +230,7 @@ fn current_trust(api: &Api) -> Result<Arc<Trust>, String> {
 /// Refuses if the other voters would have no majority.
 async fn remove(api: &Api, master: Progress) -> Response {
     let missed = || {
-        let all = view(api.masters.members().ok()?, &api.store.node().membership().borrow());
+        let all = view(api.masters.members().ok()?, api);
         Some(all.missed_without(&master.member.address).join(" and ")).filter(|it| !it.is_empty())
     };
     if let Some(mut active) = api.masters.active_members().ok().filter(|_| master.is_active) {
@@ -263,7 +262,14 @@ async fn change(api: &Api, kind: Kind, master: Progress) -> Response {
 
 /// A master that votes on the registry but not yet in the state store's group can't replace
 /// another, so it is shown as an observer.
-pub(super) fn view(members: Members, store_members: &Membership) -> Masters {
+pub(super) fn view(members: Members, api: &Api) -> Masters {
+    let store = api.store.node();
+    let (store_members, store_progress) =
+        (store.membership().borrow().clone(), store.members().ok());
+    let store_lag = |id| {
+        let Members { last, all, .. } = store_progress.as_ref()?;
+        Some(last.saturating_sub(all.iter().find(|known| known.member.id == id)?.matched))
+    };
     let Members { leader, term, last, all, .. } = members;
     let votes_in_store = |id| store_members.votes.get(&id) == Some(&true);
     let master = |it: Progress| Master {
@@ -277,6 +283,7 @@ pub(super) fn view(members: Members, store_members: &Membership) -> Masters {
         .to_owned(),
         active: it.is_active,
         lag: last.saturating_sub(it.matched),
+        store_lag: store_lag(it.member.id),
     };
     let leaving = store_members.votes.keys().filter(|id| all.iter().all(|it| it.member.id != **id));
     let leaving = leaving.map(ToString::to_string).collect();

@@ -10,6 +10,8 @@ pub struct Copies {
     pub lost: Vec<String>,
     pub endangered: Vec<String>,
     pub silent_servers: Vec<String>,
+    /// They have yet to fetch a layer or file that another server has.
+    pub incomplete_servers: Vec<String>,
 }
 
 /// The body of `POST /images/import`.

@@ -27,6 +27,8 @@ pub struct Master {
     pub active: bool,
     /// Entries of the registry's log that it isn't known to have.
     pub lag: u64,
+    /// The same for the state store's log. `None` while another master leads that group.
+    pub store_lag: Option<u64>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -22,8 +22,7 @@ struct Agent {
 
 pub(super) fn of_masters(api: &Api) -> Vec<Problem> {
     let members = api.masters.members();
-    let all =
-        members.map(|members| masters::view(members, &api.store.node().membership().borrow()));
+    let all = members.map(|members| masters::view(members, api));
     let silent = all.unwrap_or_default().masters.into_iter().filter(|master| !master.active);
     let detail = "the leader gets no answer from it";
     silent

@@ -37,6 +37,7 @@ mod tests {
             lost: names(&["blog/a:1", "shop/a/b:1"]),
             endangered: names(&["blog/c:1", "blog/d:1", "wiki/c:1"]),
             silent_servers: names(&["10.0.0.2:5050"]),
+            ..Copies::default()
         };
         let seen = |namespaces: &[&str]| of_copies(&copies, |name| namespaces.contains(&name));
         let [lost] = &seen(&["shop"])[..] else { panic!("shop has one image") };

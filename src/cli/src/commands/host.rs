@@ -35,7 +35,7 @@ pub(crate) enum Verb {
     },
     /// Remove a host for good, alive or dead: its agent, its master and its tokens
     Remove(Removal),
-    /// Set whether dead hosts are replaced early, as in a new cluster
+    /// Set whether dead hosts are replaced early, which is the default
     ReplaceDead {
         #[arg(value_name = "on|off", action = clap::ArgAction::Set, value_parser = BoolishValueParser::new())]
         is_on: bool,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use meros_api::images::Copies;
 use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RenewedAuthority, TokenOrder};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
@@ -17,7 +18,7 @@ use meros_objects::kinds::pause::Pause;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
-use super::{host, theft};
+use super::{host, theft, upgrade};
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,6 +28,11 @@ const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) enum Order {
     /// List the masters, with the leader and the replication lag
     List(Listing),
+    /// Fail unless any one server may go down or lose its disk now
+    Check {
+        #[command(flatten)]
+        cluster: Cluster,
+    },
     /// Remove a master from the cluster permanently
     Remove(Which),
     /// Make a master that joined with --observe a voting member
@@ -79,6 +85,7 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         (matches!(order, Order::Remove(_)), matches!(order, Order::Promote(_)));
     let (path, which, done) = match order {
         Order::List(listing) => return list(listing).await,
+        Order::Check { cluster } => return check(&Api::master(&cluster.master)).await,
         Order::Remove(which) => ("remove", which, "is removed: stop it, it takes no part any more"),
         Order::Promote(which) => ("promote", which, "has its vote"),
         Order::Transfer(which) => {
@@ -240,20 +247,38 @@ async fn tokens(
     Ok(())
 }
 
+async fn check(master: &Api) -> Result<(), Failure> {
+    let all: Masters = master.get("/masters").await?;
+    upgrade::require_all_masters(&all)?;
+    if all.masters.iter().filter(|one| one.votes()).count() < 3 {
+        return Err(Failure::new("fewer than three masters have a vote, so each is needed"));
+    }
+    let Copies { silent_servers, incomplete_servers, .. } = master.get("/images/copies").await?;
+    if let Some(server) = silent_servers.iter().chain(&incomplete_servers).next() {
+        return Err(Failure::new(format!("the master at {server} doesn't have all images yet"))
+            .hint("it fetches them if its disk has room: try again later"));
+    }
+    outln!("any one server may go down");
+    Ok(())
+}
+
 async fn list(listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     if listing.format.is_data() {
         listing.format.print(&master.get::<Value>("/masters").await?);
         return Ok(());
     }
-    let mut table = Table::new(&["MASTER", "ROLE", "STATE", "BEHIND", "ID", "VERSION"]);
+    let mut table =
+        Table::new(&["MASTER", "ROLE", "STATE", "BEHIND", "ID", "VERSION", "STORE BEHIND"]);
     let Masters { masters: all, leaving, .. } = master.get("/masters").await?;
     let scheme = if master.address().starts_with("https://") { "https://" } else { "" };
     let asked = all.iter().map(|one| Api::master(&format!("{scheme}{}", one.address)));
     let releases = meros_cli_shared::client::api::releases(asked.collect()).await;
-    for (Master { id, address, role, active, lag }, release) in all.into_iter().zip(releases) {
+    for (one, release) in all.into_iter().zip(releases) {
+        let Master { id, address, role, active, lag, store_lag } = one;
+        let store_lag = store_lag.map_or("?".to_owned(), |entries| entries.to_string());
         let state = if active { "up" } else { "silent" };
-        table.row(vec![address, role, state.to_owned(), lag.to_string(), id, release]);
+        table.row(vec![address, role, state.to_owned(), lag.to_string(), id, release, store_lag]);
     }
     table.print("there are no masters");
     for id in leaving {
