@@ -18,7 +18,7 @@ use meros_master_core::registry::{Rejected, Trust};
 use meros_master_core::{Answer, Input, TrustOrder};
 use meros_master_raft::{Progress, RequestError};
 use meros_master_term::jsonp::json;
-use meros_master_term::log::raft::{Members, Membership};
+use meros_master_term::log::raft::Members;
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_master_term::trust;

@@ -60,6 +60,7 @@ pub(crate) fn keys(member: &Member) -> Vec<Key> {
     for group in Group::of_member(member) {
         let network = match &group {
             Group::Network(name) => name.split_once('/').map(|it| it.1),
+            Group::App(id) if id.ends_with('/') => continue,
             Group::App(_) => None,
         };
         let of_network = network.map(|name| group_of_network(&member.namespace, name));

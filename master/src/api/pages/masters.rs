@@ -19,7 +19,7 @@ pub(super) fn list(cx: &Context) -> Page {
         return Page::error(StatusCode::FORBIDDEN, "You may not see the masters.");
     }
     let Masters { term, masters, .. } = match cx.api.masters.members() {
-        Ok(members) => view(members, cx.api),
+        Ok(members) => view(members, &cx.api),
         Err(error) => return Page::error(StatusCode::SERVICE_UNAVAILABLE, error),
     };
     let voters = || masters.iter().filter(|it| it.role != "observer");

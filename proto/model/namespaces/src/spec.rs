@@ -21,6 +21,10 @@ const ENTRY_BYTES_MAX: usize = 255;
 /// The resources that a definition can leave out.
 const DEFAULTED: [&str; 3] = ["cpus", "mem", "disk"];
 
+/// Any other name may be that of a custom resource.
+const MISNAMED: [(&str, &str); 4] =
+    [("cpu", "cpus"), ("gpu", "gpus"), ("memory", "mem"), ("ram", "mem")];
+
 /// Scalar resources by name. Memory and disk are in MiB.
 pub type Amounts = BTreeMap<String, f64>;
 
@@ -179,6 +183,13 @@ impl Namespace {
         ];
         for (field, amounts) in sizes {
             check_entries(field, amounts.keys())?;
+            if let Some((wrong, right)) =
+                MISNAMED.iter().find(|(name, _)| amounts.contains_key(*name))
+            {
+                return Err(format!(
+                    "{field}: '{wrong}' would limit nothing: the resource is '{right}'"
+                ));
+            }
             let is_valid = |it: f64| Scalar::from_f64(it).is_ok_and(|it| !it.is_negative());
             if let Some((name, _)) = amounts.iter().find(|it| !is_valid(*it.1) || it.0 == "ports") {
                 return Err(format!("{field}: '{name}' must be a scalar resource, and at least 0"));

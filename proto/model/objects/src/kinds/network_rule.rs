@@ -113,7 +113,9 @@ impl NetworkRule {
         };
         let (effect, from, to) = match self.effect {
             Effect::Allow => (rule::Effect::Allow, other(&self.from), own(&self.to)),
-            Effect::LimitOut => (rule::Effect::LimitOut, own(&self.from), other(&self.to)),
+            Effect::LimitOut => {
+                (rule::Effect::LimitOut, with_apps_below(own(&self.from)), other(&self.to))
+            }
         };
         wire::Rule {
             name: format!("{}/{}", key.namespace, key.name),
@@ -164,10 +166,21 @@ impl Selector {
         let apps = self.apps.iter().enumerate();
         wire::Selector {
             networks: networks.map(|(namespace, name)| format!("{namespace}/{name}")).collect(),
-            apps: apps.map(|(index, id)| format!("{}:{id}", namespace_of_app(index))).collect(),
+            apps: apps
+                .map(|(index, id)| {
+                    format!("{}:{}", namespace_of_app(index), id.trim_end_matches('/'))
+                })
+                .collect(),
             prefixes: self.cidrs.iter().flat_map(|it| parse_cidr(it)).map(prefix_of).collect(),
         }
     }
+}
+
+/// An id may be that of a group, such as a Compose project. A limit that left its apps out would fail open.
+fn with_apps_below(mut selector: wire::Selector) -> wire::Selector {
+    let paths = Vec::from_iter(selector.apps.iter().map(|id| format!("{id}/")));
+    selector.apps.extend(paths);
+    selector
 }
 
 /// Parses `80`, `8000-8099`, `80/tcp` or `53/udp`.
@@ -252,5 +265,27 @@ mod tests {
         assert_eq!(resolved.ports, [PortRange { first: 53, last: 53, udp: true }]);
         let older = rule.resolve(&Key::of::<NetworkRule>("default", "r"), &table());
         assert_eq!(older.to.unwrap().apps, ["default:/shop/db"]);
+    }
+
+    #[test]
+    fn a_limit_selects_the_apps_of_a_group_and_an_opening_does_not() {
+        let key = Key::of::<NetworkRule>(DEFAULT_NAMESPACE, "lock");
+        for (effect, party, app, is_selected) in [
+            (Effect::LimitOut, "/wiki", "/wiki", true),
+            (Effect::LimitOut, "/wiki", "/wiki/web", true),
+            (Effect::LimitOut, "/wiki/", "/wiki/back/db", true),
+            (Effect::LimitOut, "/wiki", "/wikis/web", false),
+            (Effect::Allow, "/wiki", "/wiki/web", false),
+            (Effect::Allow, "/wiki/", "/wiki/web", false),
+        ] {
+            let from = Selector { apps: vec![party.to_owned()], ..Selector::default() };
+            let rule = NetworkRule { effect, from, ..NetworkRule::default() };
+            let from = rule.resolve(&key, &Table::default()).from.unwrap();
+            let (namespace, app) = (DEFAULT_NAMESPACE.to_owned(), app.to_owned());
+            let member = wire::Member { namespace, app, ..wire::Member::default() };
+            let selected = Vec::from_iter(meros_networks::Group::of_selector(&from));
+            let mut own = meros_networks::Group::of_member(&member);
+            assert_eq!(own.any(|group| selected.contains(&group)), is_selected, "{rule:?}");
+        }
     }
 }

@@ -10,7 +10,7 @@ use meros_cli_shared::objects::{Objects, Place};
 use meros_networks::Ipv4Net;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network::{DEFAULT_NETWORK, Network};
-use meros_objects::kinds::network_rule::{NetworkRule, Selector};
+use meros_objects::kinds::network_rule::{Effect, NetworkRule, Selector};
 use meros_objects::{DEFAULT_NAMESPACE, Spec};
 use meros_proto::spelling::suggestion;
 
@@ -43,7 +43,7 @@ pub(super) async fn warn(rule: &NetworkRule, place: &Place) {
         .for_each(|it| meros_cli_shared::output::warnings::warn(&it));
     let Ok(known) = Known::read(place).await else { return };
     for (option, selector) in [("--from", &rule.from), ("--to", &rule.to)] {
-        for warning in known.warnings(selector) {
+        for warning in known.warnings(selector, rule.effect) {
             errln!("warning: {option} {}", meros_cli_shared::output::terminal::escape(&warning));
         }
     }
@@ -69,9 +69,14 @@ impl<'a> Known<'a> {
         })
     }
 
-    fn warnings(&self, selector: &Selector) -> Vec<String> {
+    fn warnings(&self, selector: &Selector, effect: Effect) -> Vec<String> {
         let networks = selector.networks.iter().filter_map(|it| self.of_network(it));
-        let apps = selector.apps.iter().filter_map(|it| self.of_app(it));
+        let limits_group = |id: &String| {
+            let path = format!("{}/", id.trim_end_matches('/'));
+            effect == Effect::LimitOut && self.apps.iter().any(|app| app.starts_with(&path))
+        };
+        let apps = selector.apps.iter().filter(|id| !limits_group(id));
+        let apps = apps.filter_map(|it| self.of_app(it));
         networks
             .chain(apps)
             .chain(selector.cidrs.iter().filter_map(|it| self.of_cidr(it)))
