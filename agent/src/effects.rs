@@ -43,6 +43,8 @@ pub(crate) struct Performer {
     pub(crate) checker: CheckerHandle,
     pub(crate) streams: Streams,
     pub(crate) syslog: meros_agent_syslog::Handle,
+    /// They have the trash.
+    pub(crate) cluster_volumes: Arc<meros_agent_storage::volumes::Volumes>,
     /// What went wrong before anybody was asked.
     pub(crate) told: mpsc::UnboundedSender<Input>,
     /// Told once the agent has ended.
@@ -113,6 +115,7 @@ impl Performer {
             }
             Effect::DestroyVolume(volume) => {
                 changed("destroy", &volume, volumes::destroy(&self.host.work_dir, &volume));
+                self.cluster_volumes.note_destroyed();
             }
             Effect::Reply(reply, view) => reply.send(*view),
             Effect::Log(Level::Info, message) => info!("{message}"),

@@ -58,8 +58,6 @@ impl ClusterVersion {
 impl Gate {
     /// Instances keep the files of their images' `VOLUME`s, and stay with their host paths.
     pub const KEPT_STATE: Self = Self::of_version_7("protection of data outside named volumes");
-    /// The trash also takes Marathon's persistent volumes.
-    pub const TRASH_FOR_ALL_STATE: Self = Self::of_version_7("trash for persistent volumes");
     /// A backup holds one instant, and says so if it doesn't or is on its volume's host.
     pub const JUDGED_BACKUPS: Self = Self::of_version_7("backups that hold one instant");
     /// An update keeps the old instance until the new one listens.
@@ -75,7 +73,6 @@ impl Gate {
     /// Each gate is a public constant of this type, and is listed here.
     const ALL: &[Self] = &[
         Self::KEPT_STATE,
-        Self::TRASH_FOR_ALL_STATE,
         Self::JUDGED_BACKUPS,
         Self::LISTENING_UPDATES,
         Self::DEAD_HOSTS,

@@ -48,10 +48,10 @@ fn too_big(id: &str) -> Value {
     json!({"id": id, "cmd": "exec sleep 1000", "cpus": 6400})
 }
 
-/// The files named `name` in the cluster's volumes.
+/// The files named `name` in the cluster's persistent volumes.
 fn stored(dev: &Dev, name: &str) -> Vec<PathBuf> {
     let mut find = std::process::Command::new("find");
-    find.arg(dev.home.path()).args(["-path", "*/volumes/*", "-name", name]);
+    find.arg(dev.home.path()).args(["-path", "*/volumes/roles/*", "-name", name]);
     let found = find.output().expect("find is installed").stdout;
     String::from_utf8_lossy(&found).lines().map(PathBuf::from).collect()
 }
@@ -107,6 +107,21 @@ async fn data_is_deleted_only_after_a_question_or_with_a_warning() {
         check(&removed, 0, &[&warning]);
         until_stored(&dev, name, 0).await;
     }
+
+    until("the trash", async || match run(&dev, "volume ls --removed").await {
+        listed if listed.stdout.matches("persistent-shop-").count() == 3 => Ok(()),
+        listed => Err(format!("{listed:?}")),
+    })
+    .await;
+    check(&run(&dev, "volume reinstate persistent-shop-db-data").await, 0, &[]);
+    let mut reader = app("reader");
+    reader["cmd"] = json!("test -e data/db && exec sleep 1000");
+    reader["healthChecks"] =
+        json!([{"protocol": "COMMAND", "command": {"value": "test -e data/db"}}]);
+    let named = json!({"name": "persistent-shop-db-data", "provider": "meros"});
+    reader["container"]["volumes"] =
+        json!([{"containerPath": "data", "mode": "RW", "external": named}]);
+    deploy(&dev.marathon, &reader).await;
     dev.stop().await;
 }
 

@@ -201,6 +201,7 @@ async fn run_role(
         checker: checker_handle.clone(),
         streams: streams.clone(),
         syslog: syslog.clone(),
+        cluster_volumes: Arc::clone(&features.volumes),
         told: tell,
         stopped: Some(stopped),
     };

@@ -11,6 +11,7 @@ pub mod logs;
 pub mod paths;
 pub mod place;
 pub mod quota;
+pub mod removed_volumes;
 pub mod role;
 pub mod sizes;
 pub mod volumes;

@@ -19,8 +19,8 @@ use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::io::Errno;
 use tracing::warn;
 
-use super::access;
 use super::directory::Directory;
+use super::{access, removed_volumes};
 
 /// The attribute of a volume's directory that holds its mark.
 const MARK: &str = "user.meros.volume";
@@ -109,13 +109,13 @@ fn is_older(directory: &Path, mark: &Mark) -> bool {
     getxattr(directory, MARK, &mut found[..]).is_ok() && found != *mark
 }
 
-/// Takes a volume's data out of the way at once, and deletes it in its own time.
+/// Takes a volume's data out of the way at once. It goes to the trash, or is deleted in its own time.
 ///
 /// # Errors
 /// What the system said; the data may still be where it was.
 pub fn destroy(work_dir: &Path, volume: &Resource) -> io::Result<()> {
     let directory = directory(work_dir, volume);
-    if !directory.exists() {
+    if !directory.exists() || removed_volumes::take(work_dir, volume, &directory)? {
         return Ok(());
     }
     // On the same file system, so that moving is just renaming.
@@ -288,6 +288,28 @@ mod tests {
             destroy(work.path(), &volume).expect("it is gone already");
         }
         assert!(mount.exists(), "a mount stays");
+    }
+
+    #[test]
+    fn only_the_data_of_marathons_volumes_waits_for_the_trash() {
+        for (role, id, has_data, expected) in [
+            ("web", "db#data#1", true, Some("web persistent-db-data")),
+            ("shop/a", "shop_db#pg.17#1", true, Some("shop persistent-shop-db-pg-17")),
+            ("web", "db#data#1", false, None),
+            ("web", "other", true, None),
+        ] {
+            let (work, volume) = (tempfile::tempdir().unwrap(), volume(role, id, None));
+            create(work.path(), &volume, &[1; 16]).unwrap();
+            if has_data {
+                fs::write(directory(work.path(), &volume).join("row"), "kept").unwrap();
+            }
+            destroy(work.path(), &volume).unwrap();
+            assert!(!directory(work.path(), &volume).exists());
+            let found = removed_volumes::waiting(work.path()).pop();
+            assert!(found.iter().all(|removed| removed.path.join("row").exists()));
+            let title = found.map(|removed| format!("{} {}", removed.role, removed.name));
+            assert_eq!(title.as_deref(), expected, "{id}");
+        }
     }
 
     #[test]

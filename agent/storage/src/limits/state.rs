@@ -104,6 +104,11 @@ impl Limits {
         self.lock().policy.rotates_by_default
     }
 
+    /// Whether the leader has named this namespace as one that has something here.
+    pub(crate) fn knows_namespace(&self, name: &str) -> bool {
+        self.lock().policy.namespaces.contains_key(name)
+    }
+
     /// Whether an outermost container is ended if it is above a limit.
     pub(super) fn enforces_on(&self, container: &ContainerId) -> bool {
         let state = self.lock();

@@ -32,6 +32,7 @@ mod leader;
 mod moves;
 mod own_use;
 mod owners;
+mod persistent;
 mod reports;
 mod state;
 mod stored;

@@ -21,7 +21,7 @@ pub struct Volumes {
     pub(super) folder: Folder,
     pub(super) drivers: Drivers,
     pub(super) leader: Leader,
-    limits: Limits,
+    pub(super) limits: Limits,
     /// Made for the first volume.
     pub(super) key: SetOnce<Vec<u8>>,
     pub(super) making_key: tokio::sync::Mutex<()>,
@@ -31,6 +31,8 @@ pub struct Volumes {
     pub(super) writers: super::writers::Writers,
     /// A volume has lost its last container.
     pub(super) unused: Notify,
+    /// A persistent volume was destroyed.
+    pub(super) destroyed: Notify,
     slots: Mutex<HashMap<Name, Arc<tokio::sync::Mutex<Slot>>>>,
 }
 
@@ -119,6 +121,7 @@ impl Volumes {
             uses: Mutex::new(uses),
             writers,
             unused: Notify::new(),
+            destroyed: Notify::new(),
             slots: Mutex::new(slots),
         }))
     }

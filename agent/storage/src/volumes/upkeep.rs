@@ -38,11 +38,16 @@ enum Job {
 impl Volumes {
     /// Works until it is dropped.
     pub async fn run(self: Arc<Self>, way: Leader, hostname: String, core: Mailbox) {
+        tokio::join!(self.collect_destroyed(), self.serve(way, hostname, core));
+    }
+
+    /// Begins once this agent has had a volume.
+    async fn serve(self: &Arc<Self>, way: Leader, hostname: String, core: Mailbox) {
         let key = self.key.wait().await.clone();
         let agent = Agent { id: String::new(), hostname, key, confirms_trash: true };
         let sending = self.send_moving(RoleClient::new(way.identities));
         tokio::join!(
-            follow(way.registration, Option::clone, DutyStream::new(&self, agent)),
+            follow(way.registration, Option::clone, DutyStream::new(self, agent)),
             self.tend_trash(),
             self.watch_mounts(&core),
             self.start_jobs(),
