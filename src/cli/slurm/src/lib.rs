@@ -61,10 +61,16 @@ pub struct Flags {
 struct Cluster {
     batch: Api,
     master: Api,
+    /// As `--master` has it.
+    master_address: String,
 }
 
 pub async fn run(flags: Flags) -> Result<(), Failure> {
-    let cluster = &Cluster { batch: flags.batch.api(), master: Api::master(&flags.master) };
+    let cluster = &Cluster {
+        batch: flags.batch.api(),
+        master: Api::master(&flags.master),
+        master_address: flags.master.clone(),
+    };
     let (command, words) = (flags.words[0].as_str(), &flags.words[1..]);
     if COMMANDS.contains(&command)
         && words.first().is_some_and(|it| it == "--version" || it == "-V")

@@ -7,10 +7,11 @@ use meros_api::jobs::Run;
 use meros_cli_shared::client::outage::outlast;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_tasks::job::job_path;
 use meros_cli_tasks::job::run::{attend, new_suffix};
+use meros_cli_tasks::job::{input, job_path};
 use meros_jobs::slurm::{SlurmJob, run_of};
 use meros_sdk::http::{Method, StatusCode};
+use rustix::fs::FileType;
 use serde_json::{Value, json};
 
 use crate::options::{Options, Table};
@@ -85,7 +86,7 @@ pub(crate) async fn sbatch(cluster: &Cluster, words: &[String]) -> Result<(), Fa
 
 /// Makes a job whose only step is this one.
 pub(crate) async fn srun(cluster: &Cluster, words: &[String]) -> Result<(), Failure> {
-    let options = Options::parse(step::SRUN, words, true)?;
+    let mut options = Options::parse(step::SRUN, words, true)?;
     let program =
         options.operands.first().ok_or_else(|| Failure::new("No command given to execute."))?;
     let name = options.text("job-name").unwrap_or(file_name(program)).to_owned();
@@ -97,8 +98,24 @@ pub(crate) async fn srun(cluster: &Cluster, words: &[String]) -> Result<(), Fail
         of_step.chain(["--".to_owned()]).chain(options.operands.iter().cloned()).collect();
 
     let job = SlurmJob { name, arguments, ..SlurmJob::default() };
-    let run = submit(cluster, &options, job, "#!/bin/sh\nexec srun \"$@\"\n").await?;
-    attend(&cluster.batch, &cluster.master, &run, true).await
+    let has_input = !options.has("input") && has_redirected_input();
+    if has_input {
+        // The input can't be sent twice.
+        options.given.insert("no-requeue", String::new());
+    }
+    let taking = if has_input { input::TAKE } else { "" };
+    let script = format!("#!/bin/sh\n{taking}\nexec srun \"$@\"\n");
+    let run = submit(cluster, &options, job, &script).await?;
+    tokio::select! {
+        ended = attend(&cluster.batch, &cluster.master, &run, true) => ended,
+        failure = input::send(&cluster.batch, &cluster.master_address, &run), if has_input => Err(failure),
+    }
+}
+
+/// A terminal and `/dev/null` are devices.
+fn has_redirected_input() -> bool {
+    rustix::fs::fstat(std::io::stdin())
+        .is_ok_and(|found| FileType::from_raw_mode(found.st_mode) != FileType::CharacterDevice)
 }
 
 fn file_name(path: &str) -> &str {

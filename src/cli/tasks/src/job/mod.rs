@@ -2,6 +2,7 @@
 
 mod files;
 mod follow;
+pub mod input;
 mod parallel;
 pub mod report;
 pub mod run;
