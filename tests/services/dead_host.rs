@@ -77,8 +77,8 @@ async fn check_dead_host(plan: Plan<'_>) {
     // Two of its three tasks are on the victim.
     let mut lopsided = Vec::new();
     for (id, instances, host) in [("/few", 1, &other), ("/most", 2, &victim)] {
-        let app =
-            on_host(unchecked(&lan, id, instances, json!({"VIP_0": "lopsided:80"})), host.address);
+        let labels = json!({"VIP_0": "lopsided:80", "MEROS_LB_WEIGHT": "1"});
+        let app = on_host(unchecked(&lan, id, instances, labels), host.address);
         lopsided.extend(deploy(&marathon, &app).await);
     }
     let (front, uneven) = (

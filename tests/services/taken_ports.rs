@@ -73,18 +73,20 @@ async fn commands_and_pages_name_the_agents_that_lack_a_port_and_who_has_it() {
     let remedy = lan.cli("app update late --monitor 0s --publish-rm 80 --publish 8002:80").await;
     says(&remedy, &["/late answers at http://198.51.100.1"]);
 
-    let compose = |port: u16| {
+    let compose = |port: u16, more: &str| {
         let service =
-            format!("{{image: busybox, command: httpd -f -h /tmp, ports: ['{port}:80']}}");
+            format!("{{image: busybox, command: httpd -f -h /tmp, ports: ['{port}:80'], {more}}}");
         let file =
             lan.home.write("compose.yaml", format!("name: shop\nservices: {{a: {service}}}"));
         format!("compose up --monitor 0s {file} 2>&1; echo exit $?")
     };
-    says(&lan.cli(&compose(8_001)).await, &["port 8001/tcp of /shop/a is taken", "exit 1"]);
-    says(
-        &lan.cli(&compose(8_000)).await,
-        &["port 8000/tcp of /shop/a is also published by /web", "exit 0"],
-    );
+    says(&lan.cli(&compose(8_001, "")).await, &["port 8001/tcp of /shop/a is taken", "exit 1"]);
+    let taken = "port 8000/tcp of /shop/a is taken: /web has it";
+    says(&lan.cli(&compose(8_000, "")).await, &[taken, "exit 1"]);
+    let shared = "deploy: {labels: [MEROS_LB_WEIGHT=1]}";
+    says(&lan.cli(&compose(8_000, shared)).await, &[taken, "exit 1"]);
+    lan.cli("app update web --monitor 0s --label MEROS_LB_WEIGHT=1").await;
+    says(&lan.cli(&compose(8_000, shared)).await, &["exit 0"]);
     says(&lan.cli("app why web").await, &["*:8000/tcp also leads to tasks of /shop/a"]);
 
     drop(on_first);

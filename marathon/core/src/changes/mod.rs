@@ -26,6 +26,7 @@ use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::version::Version;
 
+mod addresses;
 mod empty_starts;
 mod launches;
 mod live;
@@ -324,6 +325,10 @@ impl Marathon {
         validate::root(&self.root, &draft.root).map_err(ChangeError::Invalid)?;
         self.validate_updates(&draft)?;
         self.validate_volumes(&draft)?;
+        // A forced preview is of a change that follows the removal of other apps.
+        if !(draft.dry_run && force) {
+            self.validate_addresses(&draft)?;
+        }
 
         let id = DeploymentId::new(
             u128::from(self.generators.deployments.next_u64()) << 64

@@ -55,11 +55,12 @@ impl Workloads {
         &self,
         cluster: &Cluster,
         batch: &Api,
+        follows_removals: bool,
     ) -> Result<Vec<previews::Change>, Failure> {
         let (marathon, mut changes) = (Api::marathon(&cluster.marathon), Vec::new());
         for (path, apps) in &self.requests {
-            let path =
-                if path.starts_with("/v2/pods") { "/v2/preview/pods" } else { "/v2/preview/apps" };
+            let kind = if path.starts_with("/v2/pods") { "pods" } else { "apps" };
+            let path = &preview_path(kind, follows_removals);
             match preview(&marathon, path, &apps.to_body(), &|path| apps.locate(path)).await {
                 Ok(found) => changes.extend(found),
                 Err(failure) => {
@@ -117,6 +118,11 @@ impl Workloads {
         }
         Ok(())
     }
+}
+
+/// The path for previews of `apps` or `pods`. A change that follows removals may take the addresses of other apps.
+pub fn preview_path(kind: &str, follows_removals: bool) -> String {
+    format!("/v2/preview/{kind}{}", if follows_removals { "?force=true" } else { "" })
 }
 
 pub async fn preview(

@@ -136,8 +136,7 @@ impl Change {
 
     /// Fails if another program has a port that these new `definitions` of the apps `ids` publish.
     pub async fn check_ports(&self, ids: &[String], definitions: &Value) -> Result<(), Failure> {
-        let ports =
-            PublishedPorts::of(&self.cluster, ids, definitions, Confirmation::given()).await?;
+        let ports = PublishedPorts::of(&self.cluster, ids, definitions).await;
         ports.check_free(&Api::marathon(&self.cluster.marathon)).await
     }
 
@@ -162,7 +161,7 @@ impl Change {
         let is_removal = method == Method::DELETE && !path.starts_with("/v2/deployments");
         let (kept, sent) =
             (if is_removal { &[][..] } else { &apps }, body.as_ref().unwrap_or(&Value::Null));
-        let ports = PublishedPorts::of(&self.cluster, kept, sent, self.confirmation).await?;
+        let ports = PublishedPorts::of(&self.cluster, kept, sent).await;
         match ports.check_free(&marathon).await {
             // The program that has the port may be about to be stopped.
             Err(failure) if self.no_wait => errln!("warning: {failure}"),

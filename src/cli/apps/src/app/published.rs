@@ -1,9 +1,10 @@
 //! Checks that the ports that a change publishes lead to its apps.
 //!
-//! Before the change, other apps' definitions and a connection to each port tell whether it is taken. After it,
-//! the agents' reports do. A port that no agent could open is a failure; one that only some couldn't, a warning.
+//! Marathon refuses a port of another app. Before the change, a connection tells whether another program has it.
+//! After the change, the agents' reports do.
+//! A port that no agent could open is a failure; one that only some couldn't, a warning.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -16,11 +17,9 @@ use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::deployment::Progress;
 use meros_cli_shared::cluster::services::{self, Services};
 use meros_cli_shared::failure::Failure;
-use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::{items, text};
-use meros_proto::labels::GLOBAL;
-use meros_services::labels::{PUBLISH, PUBLISH_LOCAL, WEIGHT};
+use meros_services::labels::{PUBLISH, PUBLISH_LOCAL};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -54,31 +53,21 @@ struct Publication {
     is_local: bool,
     /// The port that the app listens on; 0 if it is given one.
     target: u64,
-    /// It has a weight, which only a shared port needs.
-    is_meant_to_share: bool,
     /// The stored app doesn't have it.
     is_new: bool,
     /// The stored app exists, and may itself listen on the port until it is replaced.
     replaces: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Port {
     number: u16,
     protocol: &'static str,
 }
 
 impl PublishedPorts {
-    /// Those of the apps `ids` after a request with `body`. Names other apps that have them.
-    ///
-    /// # Errors
-    /// The user doesn't want to share a port, or it can't be shared.
-    pub(super) async fn of(
-        cluster: &Cluster,
-        ids: &[String],
-        body: &Value,
-        confirmation: Confirmation,
-    ) -> Result<Self, Failure> {
+    /// Those of the apps `ids` after a request with `body`.
+    pub(super) async fn of(cluster: &Cluster, ids: &[String], body: &Value) -> Self {
         let (marathon, master) = (Api::marathon(&cluster.marathon), Api::master(&cluster.master));
         let definitions = body.as_array().map_or(std::slice::from_ref(body), Vec::as_slice);
         let mut wanted =
@@ -90,26 +79,24 @@ impl PublishedPorts {
             // Scaling, restarts and partial changes keep the ports.
             let stored: Value = marathon.get(&super::path(id)).await.unwrap_or_default();
             let kept = |it| Publication { is_new: false, replaces: true, ..it };
-            return Ok(Self {
+            return Self {
                 wanted: publications(id, &stored["app"]).into_iter().map(kept).collect(),
                 master,
-            });
+            };
         }
         if wanted.is_empty() {
-            return Ok(Self { wanted, master });
+            return Self { wanted, master };
         }
         let apps: Value = marathon.get("/v2/apps").await.unwrap_or_default();
         let pods: Value = marathon.get("/v2/pods").await.unwrap_or_default();
-        let stored = Vec::from_iter(items(&apps["apps"]).chain(items(&pods)));
-        let concern = compare(&mut wanted, ids, &stored);
-        check_addresses(&wanted, ids, &stored)?;
-        if let Some(concern) = concern {
-            match concern.is_new {
-                true => confirmation.ask_or_warn(&concern.text)?,
-                false => errln!("warning: {}", escape(&concern.text)),
+        for definition in items(&apps["apps"]).chain(items(&pods)) {
+            let id = text(&definition["id"]);
+            for own in wanted.iter_mut().filter(|it| it.app == id) {
+                own.replaces = true;
+                own.is_new = publications(id, definition).iter().all(|it| it.port != own.port);
             }
         }
-        Ok(Self { wanted, master })
+        Self { wanted, master }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -219,79 +206,6 @@ impl PublishedPorts {
     }
 }
 
-/// Ports that lead to other apps, too.
-#[derive(Debug, PartialEq, Eq)]
-struct Concern {
-    text: String,
-    /// The change adds one of them.
-    is_new: bool,
-}
-
-/// Notes which of `wanted` are new, and looks for other owners. `ids` are all apps of the change.
-fn compare(wanted: &mut [Publication], ids: &[String], stored: &[&Value]) -> Option<Concern> {
-    let mut owners = BTreeMap::<Port, BTreeSet<String>>::new();
-    for definition in stored {
-        let id = text(&definition["id"]);
-        let ports = publications(id, definition);
-        for own in wanted.iter_mut().filter(|it| it.app == id) {
-            (own.replaces, own.is_new) = (true, ports.iter().all(|it| it.port != own.port));
-        }
-    }
-    for other in of_others(ids, stored) {
-        owners.entry(other.port).or_default().insert(other.app);
-    }
-    let (mut lines, mut is_new) = (Vec::new(), false);
-    for own in wanted.iter() {
-        let others = owners.entry(own.port).or_default();
-        others.remove(&own.app);
-        if !others.is_empty() && !own.is_meant_to_share {
-            let others = Vec::from_iter(others.iter().map(String::as_str)).join(", ");
-            lines.push(format!("port {} of {} is also published by {others}", own.port, own.app));
-            is_new |= own.is_new;
-        }
-        others.insert(own.app.clone());
-    }
-    lines.truncate(TRIED_MAX);
-    let text = format!(
-        "{}: each gets a share of its connections. Publish another port, or give the label {WEIGHT} to share it",
-        lines.join("; ")
-    );
-    (!lines.is_empty()).then_some(Concern { text, is_new })
-}
-
-/// A host can't listen on one port both at all its addresses and at 127.0.0.1.
-fn check_addresses(
-    wanted: &[Publication],
-    ids: &[String],
-    stored: &[&Value],
-) -> Result<(), Failure> {
-    let all = of_others(ids, stored).chain(wanted.iter().cloned());
-    let owners = BTreeMap::from_iter(all.map(|it| ((it.port, it.is_local), it.app)));
-    for own in wanted.iter().filter(|it| it.is_new) {
-        if let Some(other) = owners.get(&(own.port, !own.is_local)).filter(|it| **it != own.app) {
-            let (Publication { port, app, .. }, place) =
-                (own, if own.is_local { "all addresses" } else { "127.0.0.1" });
-            return Err(Failure::new(format!(
-                "port {port} of {app} is taken: {other} publishes it on {place}"
-            ))
-            .hint(format!("publish another port, as in {}", own.example())));
-        }
-    }
-    Ok(())
-}
-
-/// Those of the stored apps and pods that have instances and aren't among `ids`.
-fn of_others<'a>(
-    ids: &'a [String],
-    stored: &'a [&Value],
-) -> impl Iterator<Item = Publication> + 'a {
-    let is_suspended = |it: &Value| {
-        (it["instances"] == 0 || it["scaling"]["instances"] == 0) && it["labels"][GLOBAL] != "true"
-    };
-    let running = stored.iter().filter(move |it| !is_suspended(it));
-    running.flat_map(|it| publications(text(&it["id"]), it)).filter(|it| !ids.contains(&it.app))
-}
-
 /// Of an app or a pod.
 fn publications(id: &str, definition: &Value) -> Vec<Publication> {
     let of_pod = items(&definition["containers"]).flat_map(|it| items(&it["endpoints"]));
@@ -314,9 +228,6 @@ fn publications(id: &str, definition: &Value) -> Vec<Publication> {
                     port: Port { number, protocol },
                     is_local,
                     target: port["containerPort"].as_u64().unwrap_or(0),
-                    is_meant_to_share: [port, definition]
-                        .iter()
-                        .any(|it| !it["labels"][WEIGHT].is_null()),
                     is_new: true,
                     replaces: false,
                 })
@@ -453,65 +364,5 @@ async fn answers(address: SocketAddr) -> Option<bool> {
 impl fmt::Display for Port {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.number, self.protocol)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn app(id: &str, protocol: &str, labels: &Value) -> Value {
-        json!({"id": id, "container": {"portMappings": [{"containerPort": 80, "protocol": protocol, "labels": labels}]}})
-    }
-
-    #[test]
-    fn a_port_is_either_on_all_addresses_or_on_loopback() {
-        let (public, local) = (json!({PUBLISH: "8000"}), json!({PUBLISH_LOCAL: "8000"}));
-        for (new, old, refusal) in [
-            (&local, &public, Some("/old publishes it on all addresses")),
-            (&public, &local, Some("/old publishes it on 127.0.0.1")),
-            (&local, &local, None),
-        ] {
-            let wanted = publications("/new", &app("/new", "tcp", new));
-            let checked =
-                check_addresses(&wanted, &["/new".to_owned()], &[&app("/old", "tcp", old)]);
-            let said = checked.err().map(|it| it.to_string());
-            assert_eq!(said.is_some(), refusal.is_some(), "{said:?}");
-            assert!(said.unwrap_or_default().contains(refusal.unwrap_or_default()));
-        }
-    }
-
-    #[test]
-    fn a_port_of_another_app_or_pod_is_named_with_its_owner_unless_sharing_is_meant() {
-        let (plain, weighted) =
-            (json!({PUBLISH: "81, 8000"}), json!({PUBLISH: "8000", WEIGHT: "2"}));
-        let new = app("/new", "tcp", &json!({PUBLISH: "8000"}));
-        let pod = json!({"id": "/old", "containers": [{"endpoints": [{"protocol": ["udp", "tcp"], "labels": plain}]}]});
-        let suspended =
-            json!({"id": "/old", "instances": 0, "portDefinitions": [{"labels": plain}]});
-        let old = app("/old", "tcp", &plain);
-        for (sent, stored, is_new) in [
-            (vec![&new], vec![&old], Some(true)),
-            (vec![&new], vec![&pod], Some(true)),
-            (vec![&new], vec![&app("/old", "tcp", &json!({PUBLISH_LOCAL: "8000"}))], Some(true)),
-            (vec![&old, &new], vec![], Some(true)),
-            (vec![&new], vec![&old, &new], Some(false)),
-            (vec![&new], vec![&new], None),
-            (vec![&new], vec![&suspended], None),
-            (vec![&new], vec![&app("/old", "udp", &plain)], None),
-            (vec![&app("/new", "tcp", &weighted)], vec![&old], None),
-            (vec![&json!({"id": "/old"}), &new], vec![&old], None),
-        ] {
-            let ids = Vec::from_iter(sent.iter().map(|it| text(&it["id"]).to_owned()));
-            let mut wanted =
-                Vec::from_iter(ids.iter().zip(&sent).flat_map(|(id, it)| publications(id, it)));
-            let concern = compare(&mut wanted, &ids, &stored);
-            assert_eq!(concern.as_ref().map(|it| it.is_new), is_new, "{sent:?} {stored:?}");
-            assert!(concern.is_none_or(|it| {
-                it.text.starts_with("port 8000/tcp of /new is also published by /old:")
-            }));
-        }
     }
 }

@@ -17,11 +17,6 @@ pub struct Confirmation {
 }
 
 impl Confirmation {
-    /// For a dry run, which asks nothing.
-    pub fn given() -> Self {
-        Self { yes: true }
-    }
-
     /// Prints `concern` as a warning. At a terminal, fails unless the user agrees to continue.
     pub fn ask_or_warn(self, concern: &str) -> Result<(), Failure> {
         errln!("warning: {}", escape(concern));

@@ -216,8 +216,8 @@ impl<'a> Plan<'a> {
     }
 
     async fn preview(&self) -> Result<Vec<previews::Change>, Failure> {
-        let mut changes =
-            self.workloads.preview(&self.change.cluster, &self.source.batch.api()).await?;
+        let (cluster, batch) = (&self.change.cluster, self.source.batch.api());
+        let mut changes = self.workloads.preview(cluster, &batch, self.source.prune).await?;
         self.check_warnings()?;
         for project in &self.projects {
             changes.extend(project.preview(&self.options_for(project)).await?);
@@ -287,7 +287,7 @@ impl<'a> Plan<'a> {
         if self.previews.is_none() {
             print(&self.preview().await?, change.format, false);
         } else if self.objects.iter().any(Planned::changes_rules) {
-            self.workloads.preview(&change.cluster, &source.batch.api()).await?;
+            self.workloads.preview(&change.cluster, &source.batch.api(), source.prune).await?;
         }
         self.workloads.store_jobs(&source.batch.api()).await?;
         let jobs_removed = self.pruning.remove_jobs(&source.batch.api()).await;

@@ -8,7 +8,7 @@ use meros_objects::kinds::network::Network;
 use meros_objects::kinds::secret::{Config, Secret};
 use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Spec};
-use meros_proto::labels::{PUBLISH, PUBLISH_LOCAL};
+use meros_proto::labels::{PUBLISH, PUBLISH_LOCAL, ROUTES};
 use meros_secrets::{Reference, Store};
 use serde_json::{Map, Value};
 
@@ -17,6 +17,8 @@ use serde_json::{Map, Value};
 pub(super) enum Use {
     /// One with a fixed number on agents.
     Port(u64),
+    /// A virtual address, or a domain with a path.
+    Address(String),
     Volume(String),
     Network(String),
     Secret(String),
@@ -37,7 +39,7 @@ impl Use {
 
     /// Whether only one app can have it at a time.
     pub(super) fn is_exclusive(&self) -> bool {
-        matches!(self, Self::Port(_) | Self::Volume(_))
+        matches!(self, Self::Port(_) | Self::Address(_) | Self::Volume(_))
     }
 
     fn of_secret(entry: &Value) -> Option<Self> {
@@ -63,6 +65,14 @@ pub(super) fn of(definition: &Value) -> BTreeSet<Use> {
             "hostPort" | "servicePort" | "port" => {
                 all.extend(value.as_u64().filter(|it| *it > 0).map(Use::Port));
             }
+            "routes" => all.extend(items(value).flat_map(sites)),
+            ROUTES => {
+                let rules: Value = serde_json::from_str(text(value)).unwrap_or_default();
+                all.extend(items(&rules).flat_map(sites));
+            }
+            key if key.starts_with("VIP_") => {
+                all.extend([Use::Address(text(value).trim_start_matches('/').to_owned())]);
+            }
             "external" => all.extend([Use::Volume(name(value))]),
             "network" => all.extend([Use::Network(name(value))]),
             "networks" => all.extend(items(value).map(name).map(Use::Network)),
@@ -75,4 +85,12 @@ pub(super) fn of(definition: &Value) -> BTreeSet<Use> {
         }
     }
     all
+}
+
+/// Each domain of a rule with each of its paths.
+fn sites(rule: &Value) -> Vec<Use> {
+    let mut paths = Vec::from_iter(items(&rule["paths"]).map(text));
+    paths.extend(paths.is_empty().then_some("/"));
+    let with_paths = |domain| paths.iter().map(move |path| Use::Address(format!("{domain}{path}")));
+    items(&rule["domains"]).map(text).flat_map(with_paths).collect()
 }
