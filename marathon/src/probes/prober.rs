@@ -115,6 +115,7 @@ async fn answer(tls: TlsConnector, question: Question) -> Input {
                     http::check(&tls, &url, ignore_1xx, timeout).await
                 }
                 ProbeTarget::Tcp { host, port } => tcp::check(&host, port, timeout).await,
+                ProbeTarget::Listener { host, port } => tcp::listens(&host, port, timeout).await,
             };
             Input::Probed { id, outcome }
         }

@@ -37,6 +37,13 @@ pub enum ProbeTarget {
         /// The port.
         port: u16,
     },
+    /// A connection that isn't closed at once, as it is by a proxy in front of a port without a listener.
+    Listener {
+        /// A name or an address; without brackets.
+        host: String,
+        /// The port.
+        port: u16,
+    },
 }
 
 /// The result of a health check.

@@ -38,25 +38,27 @@ pub(crate) struct Probes {
 
 /// Identifies a check of a task.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ProbeKey {
-    pub(super) instance: InstanceId,
+pub(crate) struct ProbeKey {
+    pub(crate) instance: InstanceId,
     /// The number of the task that was asked.
-    pub(super) incarnation: u32,
+    pub(crate) incarnation: u32,
     /// The check, by its place among those of its kind.
-    pub(super) at: u32,
-    pub(super) what: ProbeKind,
+    pub(crate) at: u32,
+    pub(crate) what: ProbeKind,
 }
 
 /// The kind of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ProbeKind {
+pub(crate) enum ProbeKind {
     Health,
     Readiness,
+    /// Whether something listens on a port, during an update.
+    Port,
 }
 
 impl Probes {
     /// Notes a question, and names it.
-    pub(super) fn ask(&mut self, asked: ProbeKey) -> ProbeId {
+    pub(crate) fn ask(&mut self, asked: ProbeKey) -> ProbeId {
         self.last += 1;
         let id = ProbeId(self.last);
         *self.under_way.entry(asked.clone()).or_default() += 1;
@@ -80,7 +82,7 @@ impl Probes {
     }
 
     /// How often the same is asked already.
-    pub(super) fn under_way(&self, asked: &ProbeKey) -> u128 {
+    pub(crate) fn under_way(&self, asked: &ProbeKey) -> u128 {
         self.under_way.get(asked).copied().unwrap_or(0)
     }
 }

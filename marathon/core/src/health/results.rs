@@ -24,6 +24,10 @@ use crate::state::{Marathon, Out};
 impl Marathon {
     /// A probe was answered.
     pub(crate) fn probed(&mut self, now: Now, id: ProbeId, outcome: ProbeOutcome, out: &mut Out) {
+        if let Some(asked) = self.probes.answered(id, ProbeKind::Port) {
+            self.port_probed(&asked, &outcome);
+            return;
+        }
         let Some(asked) = self.probes.answered(id, ProbeKind::Health) else { return };
         let Some(instance) = self.instances.get(&asked.instance).map(Arc::clone) else { return };
         if instance.task.is_none() || instance.incarnation != asked.incarnation {

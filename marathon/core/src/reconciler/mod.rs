@@ -32,6 +32,7 @@ mod fetches;
 mod global;
 pub mod history;
 mod keep;
+mod listening;
 mod ordered;
 mod pulls_ahead;
 mod replace;
@@ -90,7 +91,10 @@ impl Marathon {
             self.reconciler.change(&target.id, |it| it.note_tried(target));
         }
         let outcome = match self.reconciler.of(&target.id).replaces(target) {
-            true => self.replace(now, target, out),
+            true => {
+                self.watch_ports(now, target, out);
+                self.replace(now, target, out)
+            }
             false => self.keep(now, target, out),
         };
         match outcome {

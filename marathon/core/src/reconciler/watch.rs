@@ -9,6 +9,7 @@ use meros_proto::spans;
 use meros_proto::time::Mono;
 
 use super::canary::ErrorCount;
+use super::listening::{PortWatch, STAYS_UP};
 use crate::apps::Rollout;
 
 /// Observations of one update.
@@ -24,6 +25,8 @@ pub(super) struct Watch {
     /// An instance has used up its restarts.
     has_given_up: bool,
     pub(super) errors: ErrorCount,
+    /// Set if the new instances have to listen before they count.
+    pub(super) ports: Option<PortWatch>,
 }
 
 impl Watch {
@@ -39,8 +42,13 @@ impl Watch {
 
     /// Returns how many of the `up` instances have been so for the rollout's delay.
     pub(super) fn observe(&mut self, now: Mono, up: usize, policy: &Rollout) -> usize {
+        let (up, delay) = match &self.ports {
+            Some(ports) if policy.delay.is_zero() => (up.min(ports.confirmed), STAYS_UP),
+            Some(ports) => (up.min(ports.confirmed), policy.delay),
+            None => (up, policy.delay),
+        };
         self.proven = self.proven.min(up);
-        self.pending.resize(up - self.proven, now + policy.delay);
+        self.pending.resize(up - self.proven, now + delay);
         self.proven += self.pending.drain(..self.pending.partition_point(|at| *at <= now)).len();
         self.best = self.best.filter(|(best, _)| *best >= self.proven).or(Some((self.proven, now)));
         self.proven
@@ -54,6 +62,7 @@ impl Watch {
     pub(super) fn forgive(&mut self) {
         (self.best, self.failed, self.has_given_up) = (None, 0, false);
         self.errors.forgive();
+        self.ports.iter_mut().for_each(PortWatch::forgive);
     }
 
     /// Why the update has failed, if it has.
@@ -65,14 +74,21 @@ impl Watch {
         if policy.max_failure_ratio.is_some_and(|most| failed as f64 > most * wanted as f64) {
             return Some(format!("{failed} of {wanted} new instances failed"));
         }
+        if let Some(why) = self.ports.as_ref().and_then(|ports| ports.failure.clone()) {
+            return Some(why);
+        }
         self.deadline(policy).filter(|at| *at <= now)?;
         let span = spans::text(policy.progress_deadline?);
         Some(format!("no further instance came up within {span}"))
     }
 
-    /// When the next delay or the deadline is over.
+    /// When the next delay or the deadline is over, or ports are probed again.
     pub(super) fn next_review(&self, policy: &Rollout) -> Option<Mono> {
-        self.deadline(policy).into_iter().chain(self.pending.front().copied()).min()
+        let next_probe = self.ports.as_ref().and_then(|ports| ports.next_probe);
+        [self.deadline(policy), self.pending.front().copied(), next_probe]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn deadline(&self, policy: &Rollout) -> Option<Mono> {

@@ -3,6 +3,7 @@
 //! [`scenarios`] has one test a promise to the user. [`simulation`] does what users and clusters do
 //! at random, and checks after every step what must always hold.
 
+mod addresses;
 mod affinity;
 mod agent_feed;
 mod autoscaling;
@@ -22,6 +23,7 @@ mod image_volumes;
 mod images;
 mod invariants;
 mod kills;
+mod listening;
 mod lost_volumes;
 mod master;
 mod named_volumes;

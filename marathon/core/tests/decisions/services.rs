@@ -64,7 +64,7 @@ impl Services {
     pub(crate) fn probe(&mut self, now: Now, probe: Probe) {
         let (what, place) = match probe.target {
             ProbeTarget::Http { url, .. } => (url.clone(), place_of(&url)),
-            ProbeTarget::Tcp { host, port } => {
+            ProbeTarget::Tcp { host, port } | ProbeTarget::Listener { host, port } => {
                 (format!("tcp://{host}:{port}"), format!("{host}:{port}"))
             }
         };
