@@ -56,8 +56,9 @@ class Layers(WithDatabase):
         sizes = re.findall(r'"GET /v2/shop/blobs/\S+ HTTP/1.1" 20\d (\d+)', self.log.read_text())
         return sum(map(int, sizes)) // LAYER_BYTES
 
-    def has_pulled(self, host, tag):
-        return f"shop:{tag}" in host.run("cat /var/lib/meros/agent/images/*/names.json")
+    def has_pulled(self, host):
+        """Only the update names its image by a digest."""
+        return "shop@sha256:" in host.run("cat /var/lib/meros/agent/images/*/names.json")
 
     def test_the_registry_sends_one_copy_and_all_hosts_have_it_while_a_canary_waits(self):
         with self.logs_on_failure():
@@ -79,7 +80,7 @@ class Layers(WithDatabase):
             self.assertEqual(self.copies_sent(), 1)
 
             self.one.run(f"{member} app update -n shop web --image {REPOSITORY}:2 --canary 1")
-            wait_for("the new image on all hosts", lambda: all(self.has_pulled(host, 2) for host in hosts))
+            wait_for("the new image on all hosts", lambda: all(self.has_pulled(host) for host in hosts))
             self.assertEqual(self.copies_sent(), 2)
             running = json.loads(meros(self.one, "app show /shop/web --json"))
             self.assertEqual(sum(it["version"] == running["version"] for it in running["tasks"]), 1)

@@ -112,8 +112,7 @@ pub(crate) async fn delete(api: &Api, request: &Request, id: &str) -> Result<Rep
 /// POST `/v2/apps/{id}/restart`
 pub(crate) async fn restart(api: &Api, request: &Request, id: &str) -> Result<Reply, ApiError> {
     api.term.gate.check(&request.caller, Action::UpdateRunSpec, id)?;
-    let change = RootChange::RestartApp(app_id(id)?);
-    let done = api.change(&request.caller, force(request), change).await?.map_err(refused)?;
+    let done = from_snapshot(api, request, |_| Ok(RootChange::RestartApp(app_id(id)?))).await?;
     Ok(deployed(StatusCode::OK, &done))
 }
 

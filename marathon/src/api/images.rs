@@ -1,7 +1,8 @@
 //! Apps with images of the cluster's own registry: a revision names the digest that the tag had when it was made.
 //!
-//! A tag is looked up when an app gets it, and again only if the label [`IMAGE`] says `resolve`. So sending an
-//! unchanged definition never upgrades anything. For other registries the client sets the label, which stays likewise.
+//! A tag is looked up when an app gets it, and again if the label [`IMAGE`] says `resolve`. So sending an unchanged
+//! definition upgrades nothing, unless it has `forcePullImage`: then the tag is also looked up for each change and
+//! restart. For other registries the client sets the label, which stays likewise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use meros_api::images::Digests;
 use meros_marathon_core::apps::RunSpec;
-use meros_marathon_core::input::RootChange;
+use meros_marathon_core::input::{Expect, PutApp, RootChange};
 use meros_marathon_core::view::View;
 use meros_objects::kinds::image::Image;
 use meros_objects::{DEFAULT_NAMESPACE, Spec, check_label_name};
@@ -25,6 +26,15 @@ const FIELD: &str = "/container/docker/image";
 
 /// Gives each app of `change` the label that it is to have.
 pub(super) async fn pin(api: &Api, view: &View, change: &mut RootChange) -> Result<(), ApiError> {
+    if let RootChange::RestartApp(id) = &*change
+        && let Some(stored) = view.root.apps.get(id)
+        && let Some(spec) = with_current_build(api, stored).await?
+    {
+        // Another build makes a new revision too.
+        *change =
+            RootChange::PutApps(vec![PutApp { spec, expect: Expect::Version(stored.version) }]);
+        return Ok(());
+    }
     let specs = match change {
         RootChange::PutApps(puts) | RootChange::PreviewApps(puts) => {
             Vec::from_iter(puts.iter_mut().map(|put| &mut put.spec))
@@ -34,14 +44,20 @@ pub(super) async fn pin(api: &Api, view: &View, change: &mut RootChange) -> Resu
     };
     // The apps of one request get the same build.
     let mut resolved = BTreeMap::new();
-    for spec in specs.into_iter().filter(|it| it.pinned_image().is_none()) {
+    for spec in specs {
+        let stored = view.root.apps.get(&spec.id);
+        let pinned = stored.and_then(|stored| stored.pinned_image());
+        let is_renewed = spec.pulls_anew()
+            && spec.pinned_image() == pinned
+            && stored.is_some_and(|stored| spec.config_differs(stored));
+        if spec.pinned_image().is_some() && !is_renewed {
+            continue;
+        }
         let image = spec.container.as_ref().and_then(|it| it.image()).unwrap_or_default();
-        let is_asked = spec.labels.get(IMAGE).is_some_and(|it| it == RESOLVE);
-        let stored = view.root.apps.get(&spec.id).and_then(|it| it.pinned_image());
-        let kept = stored.filter(|it| !is_asked && it.split('@').next() == Some(image));
+        let is_asked = spec.pulls_anew() || spec.labels.get(IMAGE).is_some_and(|it| it == RESOLVE);
+        let kept = pinned.filter(|it| !is_asked && it.split('@').next() == Some(image));
         let label = match (tag_in_cluster(api, spec, image), kept) {
-            (None, kept) => kept.filter(|_| !spec.pulls_anew()).map(str::to_owned),
-            (Some(_), Some(kept)) => Some(kept.to_owned()),
+            (None, kept) | (_, kept @ Some(_)) => kept.map(str::to_owned),
             (Some(tag), None) => {
                 if !resolved.contains_key(&tag) {
                     resolved.insert(tag.clone(), digest_of(api, &tag).await?);
@@ -56,6 +72,17 @@ pub(super) async fn pin(api: &Api, view: &View, change: &mut RootChange) -> Resu
         }
     }
     Ok(())
+}
+
+/// An app with `forcePullImage` and a tag of the cluster, if that has moved.
+async fn with_current_build(api: &Api, spec: &RunSpec) -> Result<Option<Arc<RunSpec>>, ApiError> {
+    let image = spec.container.as_ref().and_then(|it| it.image()).unwrap_or_default();
+    let Some(tag) = tag_in_cluster(api, spec, image).filter(|_| spec.pulls_anew()) else {
+        return Ok(None);
+    };
+    let mut next = spec.clone();
+    next.labels.insert(IMAGE.to_owned(), format!("{image}@{}", digest_of(api, &tag).await?));
+    Ok((next.labels != spec.labels).then(|| Arc::new(next)))
 }
 
 /// GET `/v2/digests`: what the masters must keep.

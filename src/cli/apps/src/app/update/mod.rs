@@ -1,5 +1,6 @@
 //! `meros app update`: changes what was named of an app, a pod or the members of a group, and nothing else.
 
+mod current_build;
 mod group;
 mod pod;
 mod typed;
@@ -19,6 +20,7 @@ use meros_proto::labels::IMAGE;
 use meros_sdk::http::Method;
 use serde_json::{Value, json};
 
+use self::current_build::CurrentBuild;
 use super::change::{ChangeRequest, replace_labels};
 use super::settings::container::{Command, command, host_parts, name_in};
 use super::settings::network::{self, Network, network};
@@ -36,9 +38,11 @@ pub struct Flags {
     /// The container of a pod whose image, command, resources and variables change [default: its only one]
     #[arg(long, value_name = "NAME")]
     container: Option<String>,
-    /// Run another image
+    /// Run another image, or the current build of a tag
     #[arg(long, value_name = "IMAGE", value_parser = meros_draft::words::image)]
     image: Option<String>,
+    #[arg(skip)]
+    current_build: CurrentBuild,
     /// Run another shell command
     #[arg(long, value_name = "COMMAND", conflicts_with = "command")]
     cmd: Option<String>,
@@ -154,6 +158,7 @@ pub(super) async fn run(scope: Scope, mut flags: Flags) -> Result<(), Failure> {
     }
     flags.typed.check(&found)?;
     flags.settings.ask(&marathon).await;
+    flags.current_build = CurrentBuild::find(&flags, &found).await?;
     let mut edits = match found.kind {
         Kind::Group => group::edits(&flags, &found)?,
         _ => found.members().into_iter().map(|it| flags.edit(it)).collect::<Result<_, _>>()?,
@@ -163,14 +168,19 @@ pub(super) async fn run(scope: Scope, mut flags: Flags) -> Result<(), Failure> {
     }
     let change = flags.change.clone().quiet(flags.settings.quiet);
     let differs = edits.iter().any(Edit::differs);
-    match (edits.iter().any(|it| it.draft.is_changed()), flags.rollback) {
+    // Only new tasks get the current build.
+    let needs_restart = flags.current_build == CurrentBuild::AtStart
+        && !differs
+        && !flags.dry_run
+        && !flags.rollback;
+    match (edits.iter().any(|it| it.draft.is_changed()) && !needs_restart, flags.rollback) {
         (true, true) => return Err(Failure::new("--rollback can't be combined with changes")),
         (false, true) => {
             let back = rollback::Flags::of(found.id, flags.dry_run, change);
             return rollback::run(scope, back).await;
         }
         // For Docker, this option replaces the tasks even if nothing changes.
-        (false, false) if change.is_forced() && !flags.dry_run => {
+        (false, false) if needs_restart || change.is_forced() && !flags.dry_run => {
             for edit in edits {
                 let mut request = ChangeRequest::for_app(Method::POST, &edit.before.id, None);
                 request.path.push_str("/restart");
@@ -296,7 +306,10 @@ impl Flags {
                 *container = json!({ "type": "DOCKER" });
             }
             container["docker"]["image"] = image.clone().into();
-            if ImageName::parse(image).is_ok_and(|it| it.is_of_cluster() && it.digest().is_none())
+            if let CurrentBuild::Digest(digest) = &self.current_build {
+                draft.set_label(IMAGE, Some(&format!("{image}@{digest}")), "--image");
+            } else if ImageName::parse(image)
+                .is_ok_and(|it| it.is_of_cluster() && it.digest().is_none())
                 || draft.get("labels")[IMAGE].is_string()
             {
                 // The tag may lead to a new build.
