@@ -97,13 +97,22 @@ impl Terms {
     /// # Errors
     /// Why they can't be carried out, for the framework. The master lets none of these through.
     pub fn of(task: &v1::TaskInfo) -> Result<Option<Self>, String> {
-        let health = task.health_check.as_deref().map(HealthTerms::of).transpose()?;
+        let mut health = task.health_check.as_deref().map(HealthTerms::of).transpose()?;
         let check = task.check.as_deref().map(CheckTerms::of).transpose()?;
         let mut labels = task.labels.iter().flat_map(|it| &it.labels);
-        let label = labels.find(|it| it.key() == IMAGE_HEALTHCHECK).filter(|_| health.is_none());
-        let of_image = label.map(|it| CheckSettings::of_label(it.value())).transpose();
-        let of_image =
-            of_image.map_err(|why| format!("The label {IMAGE_HEALTHCHECK}: {why}"))?.flatten();
+        let label = labels.find(|it| it.key() == IMAGE_HEALTHCHECK);
+        let settings = label.map(|it| CheckSettings::of_label(it.value())).transpose();
+        let of_image = match &mut health {
+            // Of the label's settings, only `retries` applies to the task's own check.
+            Some(own) => {
+                let retries = settings.ok().flatten().flatten().and_then(|it| it.retries);
+                own.failures_tolerated = retries.map_or(0, |retries| retries - 1);
+                None
+            }
+            None => {
+                settings.map_err(|why| format!("The label {IMAGE_HEALTHCHECK}: {why}"))?.flatten()
+            }
+        };
         let has_any = health.is_some() || check.is_some() || of_image.is_some();
         let is_eager = task.labels.iter().flat_map(|it| &it.labels).any(|it| it.key() == AUTOSCALE);
         Ok(has_any.then_some(Self { health, check, of_image, is_eager }))
@@ -236,6 +245,19 @@ mod tests {
                 failures_max: 3
             }
         );
+    }
+
+    #[test]
+    fn the_retries_of_the_label_apply_to_the_own_check_of_a_task() {
+        let check = v1::HealthCheck { command: Some(Default::default()), ..Default::default() };
+        let (key, value) = (Some(IMAGE_HEALTHCHECK.to_owned()), Some("retries=10".to_owned()));
+        let task = v1::TaskInfo {
+            health_check: Some(check.into()),
+            labels: Some(v1::Labels { labels: vec![v1::Label { key, value }] }),
+            ..Default::default()
+        };
+        let terms = Terms::of(&task).expect("valid").expect("it has a check");
+        assert_eq!((terms.health.map(|it| it.failures_tolerated), terms.of_image), (Some(9), None));
     }
 
     #[test]

@@ -81,6 +81,10 @@ pub(crate) fn task_info(launch: &Launch<'_>) -> v1::TaskInfo {
     // The app's own checks replace its image's.
     if let Some(all) = info.labels.as_mut().filter(|_| !spec.health_checks.is_empty()) {
         all.labels.retain(|label| label.key() != meros_proto::labels::IMAGE_HEALTHCHECK);
+        all.labels.extend(spec.retries_for_agent().map(|retries| v1::Label {
+            key: Some(meros_proto::labels::IMAGE_HEALTHCHECK.to_owned()),
+            value: Some(format!("retries={retries}")),
+        }));
     }
     label_revision(spec, &mut info);
     if let Some(path) = spec.custom_executor() {
