@@ -10,7 +10,7 @@ use meros_draft::json::{items, text};
 use meros_draft::named_volumes;
 use meros_draft::networks::{DEFAULT, names};
 use meros_proto::labels::{
-    COMPOSE_DEFAULTS, COMPOSE_DOMAINS, COMPOSE_SERVICE, DNS_SEARCH, KEEP_FILES,
+    COMPOSE_DEFAULTS, COMPOSE_DOMAINS, COMPOSE_SERVICE, DNS_SEARCH, IMAGE_HEALTHCHECK, KEEP_FILES,
 };
 use serde_json::Value;
 
@@ -23,8 +23,7 @@ use crate::report::Checked;
 /// The top-level key that chooses for all services.
 const KEY: &str = "x-meros-defaults";
 /// Keys of `deploy` that have no effect in Docker Compose.
-const SWARM_KEYS: [&str; 5] =
-    ["placement", "update_config", "rollback_config", "endpoint_mode", "labels"];
+const SWARM_KEYS: [&str; 4] = ["placement", "update_config", "rollback_config", "endpoint_mode"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Defaults {
@@ -38,6 +37,8 @@ pub(crate) enum Defaults {
 pub struct Deployed {
     /// The project's apps, by service. `None`: the app has no label for its defaults.
     apps: BTreeMap<String, Option<Defaults>>,
+    /// The services of its apps and jobs.
+    pub(crate) services: BTreeSet<String>,
     /// What the project keeps until it is taken down. `None`: it has no service in a network; it gets bridges.
     pub fabric: Option<Fabric>,
     /// Whether the cluster has a batch framework.
@@ -48,6 +49,10 @@ pub struct Deployed {
     embedding: BTreeSet<String>,
     /// The services whose own files outlast a restart.
     pub(crate) keeping_files: BTreeSet<String>,
+    /// The services whose updates start a new instance first.
+    pub(crate) starting_first: BTreeSet<String>,
+    /// By service, the grace period of a health check that has no label for its retries.
+    pub(crate) without_retries: BTreeMap<String, u64>,
     /// Whether it has volumes of its own.
     pub has_volumes: bool,
     /// Those of them that are known in the project's namespace.
@@ -88,11 +93,14 @@ impl Default for Deployed {
     fn default() -> Self {
         Self {
             apps: BTreeMap::new(),
+            services: BTreeSet::new(),
             fabric: None,
             runs_jobs: true,
             stores_configs: true,
             embedding: BTreeSet::new(),
             keeping_files: BTreeSet::new(),
+            starting_first: BTreeSet::new(),
+            without_retries: BTreeMap::new(),
             has_volumes: true,
             volumes: BTreeSet::new(),
             mounted_volumes: Vec::new(),
@@ -159,7 +167,21 @@ impl Deployed {
             Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), all.collect()))
         };
         let keeping_files = apps.clone().filter(|it| it["labels"][KEEP_FILES] == "true");
+        let services = members.clone().filter_map(|it| it["labels"][COMPOSE_SERVICE].as_str());
+        let starting_first = apps
+            .clone()
+            .filter(|app| app["upgradeStrategy"]["maximumOverCapacity"].as_f64() > Some(0.0))
+            .map(|app| text(&app["labels"][COMPOSE_SERVICE]).to_owned());
+        let grace = |app: &Value| {
+            let seconds = app["healthChecks"][0]["gracePeriodSeconds"].as_u64()?;
+            Some((text(&app["labels"][COMPOSE_SERVICE]).to_owned(), seconds))
+        };
+        let without_retries =
+            apps.clone().filter(|app| app["labels"][IMAGE_HEALTHCHECK].is_null()).filter_map(grace);
         Self {
+            without_retries: without_retries.collect(),
+            starting_first: starting_first.collect(),
+            services: services.map(str::to_owned).collect(),
             keeping_files: keeping_files
                 .map(|it| text(&it["labels"][COMPOSE_SERVICE]).to_owned())
                 .collect(),
@@ -199,7 +221,8 @@ impl Deployed {
                 "release 0.2.0 has deployed it with defaults that no longer exist: set `{KEY}: compose` or \
                  `swarm` in the file. That restarts it, so save first what it has outside of named volumes"
             ))),
-            _ if has_swarm_key(node) => Ok(Defaults::Swarm),
+            // Compose files have these labels too, for proxies. So they say nothing of other services.
+            _ if has_swarm_key(node) || node.get("deploy.labels").is_some_and(is_set) => Ok(Defaults::Swarm),
             (Usual::Recognised(defaults), had) => Ok(had.flatten().unwrap_or(defaults)),
         }
     }
@@ -259,9 +282,12 @@ fn fabric_of(member: &Value) -> Option<Fabric> {
     }
 }
 
+/// `docker compose config` writes `placement: {}` into every `deploy`.
+fn is_set(value: &Node) -> bool {
+    !value.entries().is_ok_and(<[_]>::is_empty)
+}
+
 fn has_swarm_key(service: &Node) -> bool {
-    // `docker compose config` writes `placement: {}` into every `deploy`.
-    let is_set = |value: &Node| !value.entries().is_ok_and(<[_]>::is_empty);
     let Some(deploy) = service.get("deploy") else { return false };
     // A job mode is also how a Compose file asks for a job.
     matches!(deploy.text_at("mode"), Ok(Some("replicated" | "global")))

@@ -1,10 +1,12 @@
 //! A service's `deploy`: replicas, resources, placement and updates.
 
 use meros_draft::constraints::{self, Constraint};
+use meros_draft::json::items;
 use meros_draft::resources::{self, CPUS, Limit, MEMORY_MIB};
 use meros_draft::units::{cpus, duration, mebibytes, ratio};
 use meros_draft::updates::{ORDERS, STOPS_FIRST, Update, runs_alone};
 
+use crate::defaults::Defaults;
 use crate::node::{Node, count};
 use crate::report::Checked;
 use crate::service::Service;
@@ -119,14 +121,44 @@ fn add(service: &mut Service<'_>, constraint: &Constraint, at: &Node) {
     constraint.add_to(&mut service.draft, &at.place());
 }
 
-/// Docker Compose has no rolling updates, so all services have Swarm's defaults.
+/// Docker Compose has no rolling updates, so services have Swarm's defaults, apart from the order.
 pub(crate) fn updates(service: &mut Service<'_>) -> Checked {
-    let forward = update(service, "update_config", &["pause", "continue", "rollback"])?;
+    let mut forward = update(service, "update_config", &["pause", "continue", "rollback"])?;
+    if service.node.get("deploy.update_config.order").is_none() && starts_first(service)? {
+        forward.starts_first = Some(true);
+    }
     let back = update(service, "rollback_config", &["pause", "continue"])?;
     let from = service.node.get("deploy.update_config").unwrap_or(service.node).place();
     forward.set_updates(&mut service.draft, &from);
     back.set_rollbacks(&mut service.draft, &from);
     Ok(())
+}
+
+/// Whether a server keeps its old instance until the new one is up. A deployed service keeps its order, so that an
+/// unchanged file restarts nothing.
+fn starts_first(service: &Service<'_>) -> Checked<bool> {
+    let Service { name, node, deployed, draft, .. } = service;
+    let has = |key: &str| node.items_at(key).map(|all| !all.is_empty());
+    let is_server = has("ports")?
+        || has("expose")?
+        || has("x-meros-domains").unwrap_or(true)
+        || deployed.domains.contains_key(*name);
+    let is_read_only = |mount: &Node| {
+        let options = mount.text().unwrap_or_default().split(':').nth(2).unwrap_or_default();
+        mount.is_on("read_only") == Ok(true) || options.split(',').any(|option| option == "ro")
+    };
+    let needs_its_place = runs_alone(draft)
+        || draft.updates_singly()
+        || draft.has_host_network()
+        || !draft.get("gpus").is_null()
+        || items(&draft.get("container")["volumes"]).any(|volume| volume["mode"] != "RO")
+        || has("devices")?
+        || has("volumes_from")?
+        || !node.items_at("volumes")?.iter().all(is_read_only);
+    Ok(service.defaults == Defaults::Compose
+        && is_server
+        && !needs_its_place
+        && (!deployed.has_app(name) || deployed.starting_first.contains(*name)))
 }
 
 /// `update_config` or `rollback_config`, as far as the service can follow it.

@@ -34,7 +34,7 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     if !has_shell {
         definition["command"]["shell"] = false.into();
     }
-    // Docker Compose replaces no unhealthy container. The retries can then only delay the first verdict.
+    // Docker Compose replaces no unhealthy container. The retries then only delay each verdict.
     if service.defaults == Defaults::Compose {
         let [grace, interval, retries] =
             ["gracePeriodSeconds", "intervalSeconds", "maxConsecutiveFailures"]
@@ -42,6 +42,11 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         let more = interval.saturating_mul(retries - 1);
         definition["gracePeriodSeconds"] = grace.saturating_add(more).into();
         definition["maxConsecutiveFailures"] = 0.into();
+        // The label would restart a deployed service whose check is unchanged.
+        let deployed = service.deployed.without_retries.get(service.name).copied();
+        if check.get("retries").is_some() && deployed != definition["gracePeriodSeconds"].as_u64() {
+            service.label(IMAGE_HEALTHCHECK, &format!("retries={retries}"));
+        }
     }
     service.set("healthChecks", vec![definition], check);
     Ok(())

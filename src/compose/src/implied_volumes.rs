@@ -44,7 +44,8 @@ pub(crate) fn has_one_replica(service: &Node) -> Checked<bool> {
 pub(crate) fn map(service: &mut Service<'_>, targets: Vec<String>) -> Checked<Vec<String>> {
     let Service { name, node, deployed, project, .. } = *service;
     let (prefix, own) = (prefix(project, name), targets.len());
-    let mut candidate = Candidate { service: name.to_owned(), prefix, targets };
+    let names_order = node.get("deploy.update_config.order").is_some();
+    let mut candidate = Candidate { service: name.to_owned(), prefix, targets, names_order };
     // A job only uses the image's client.
     if service.kind != Kind::App {
         return Ok(Vec::new());

@@ -54,6 +54,8 @@ pub struct Stack {
     pub networks: Networks,
     /// The names of the files' other services.
     pub others: BTreeSet<String>,
+    /// For `compose run`: the services that it depends on and that are deployed. They are among the others.
+    pub kept: BTreeSet<String>,
     /// The services that get a volume for each `VOLUME`, once their images are known.
     pub(crate) candidates: Vec<Candidate>,
 }
@@ -84,7 +86,11 @@ impl Stack {
         let fabric = deployed.fabric.unwrap_or(Fabric::Bridges);
         let names = Names::of(project, &members, fabric, report);
         members.retain(|member| names.0.contains_key(member.name));
-        let selected = selected(selection, &names);
+        let mut selected = selected(selection, &names);
+        if project.one_off.is_some() {
+            let kept = selected.extract_if(.., |name| deployed.services.contains(*name));
+            self.kept.extend(kept.map(str::to_owned));
+        }
         self.others.extend(
             all.iter().map(|it| &it.0).filter(|it| !selected.contains(it.as_str())).cloned(),
         );

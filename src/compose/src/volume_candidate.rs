@@ -4,6 +4,7 @@ use std::path::Path;
 
 use meros_draft::builds::image_name;
 use meros_draft::{Draft, named_volumes};
+use serde_json::json;
 
 use crate::project::Project;
 
@@ -19,6 +20,8 @@ pub(crate) struct Candidate {
     pub(crate) prefix: String,
     /// Where its file mounts something.
     pub(crate) targets: Vec<String>,
+    /// Whether its file says if updates start or stop first.
+    pub(crate) names_order: bool,
 }
 
 impl Candidate {
@@ -32,6 +35,10 @@ impl Candidate {
         let reference = named_volumes::reference(&volume, None, [], false).ok()?;
         let place = app.option("/container").unwrap_or_default();
         named_volumes::add(app, &reference, path, (false, false), &place);
+        if !self.names_order {
+            let stop_first = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
+            app.set("upgradeStrategy", stop_first, &place);
+        }
         self.targets.push(path.to_owned());
         Some(format!("{} names no volume for {path}, and gets the volume {volume}", self.service))
     }

@@ -88,8 +88,17 @@ impl Folder<'_> {
             let (modes, place) = ((self.is_read_only, false), self.node.place());
             named_volumes::add(&mut service.draft, &reference, self.target, modes, &place);
         }
-        if matches!(choice, Choice::Send | Choice::Merge) {
-            self.send(service, decision);
+        // Running services would see what `compose run` merges.
+        let is_in_use = service.project.one_off.is_some()
+            && service.deployed.folders.get(name).is_some_and(|stored| stored.is_volume());
+        match choice {
+            Choice::Merge if is_in_use => {
+                let notice =
+                    format!("{name} has the files that were deployed, since services share it");
+                service.sources.choices.insert(name.clone(), notice);
+            }
+            Choice::Send | Choice::Merge => self.send(service, decision),
+            _ => {}
         }
         Ok(())
     }

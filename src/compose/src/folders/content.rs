@@ -63,6 +63,16 @@ pub(super) fn has_any(folder: &Path) -> bool {
     folder.read_dir().into_iter().flatten().flatten().any(|it| !is_placeholder(&it.path()))
 }
 
+/// Whether a folder has a file that a service could miss, ignored or not.
+pub(super) fn has_content(folder: &Path) -> bool {
+    let is_log = |file: &Path| file.extension().is_some_and(|ending| ending == "log");
+    let mut entries = folder.read_dir().into_iter().flatten().flatten();
+    entries.any(|entry| match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+        true => has_content(&entry.path()),
+        false => !is_placeholder(&entry.path()) && !is_log(&entry.path()),
+    })
+}
+
 fn is_placeholder(file: &Path) -> bool {
     file.file_name().is_some_and(|name| PLACEHOLDERS.iter().any(|it| name == *it))
 }

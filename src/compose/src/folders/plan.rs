@@ -209,6 +209,13 @@ impl Case<'_> {
                 (Choice::Send, String::new())
             }
             None if !files.is_empty() => (Choice::Merge, String::new()),
+            None if !is_in_volume && content::has_content(path) => {
+                let name = &self.name;
+                return Err(self.refusal(format_args!(
+                    "{name} has only ignored files, which may be a build or local data: add :ro or \
+                     `{KEY}: {{{name}: merge}}` to send them, or `{KEY}: {{{name}: volume}}` to begin without them"
+                )));
+            }
             // Any of its users can write to such a volume, whichever starts first.
             None if is_in_volume || services.len() > 1 => (Choice::Merge, why.to_owned()),
             None => (Choice::Volume, why.to_owned()),

@@ -98,3 +98,44 @@ fn a_service_keeps_configs_in_its_definition_if_it_has_them_there() {
     assert_eq!(app_in(&Deployed::of([&first].into_iter())), first);
     assert!(!app_in(&Deployed::default()).to_string().contains("aGk="));
 }
+
+#[test]
+fn labels_for_a_proxy_do_not_make_other_services_restart() {
+    let text = b"services: {seed: {image: x}, web: {image: x, deploy: {labels: {a: b}}}}";
+    let mapped = map(&[("c.yaml", text)]);
+    mapped.assert_has("/labels/MEROS_RESTART", &json!("never"));
+    assert_eq!(mapped.group["apps"][1]["labels"]["MEROS_COMPOSE_DEFAULTS"], "swarm");
+}
+
+#[test]
+fn a_new_server_that_writes_to_no_mount_starts_first() {
+    for (keys, deployed_with, wanted) in [
+        ("ports: ['8000:80']", None, 1),
+        ("expose: [80], volumes: ['/etc/site:/site:ro']", None, 1),
+        ("expose: [80], volumes: ['/srv/data:/data']", None, 0),
+        ("expose: [80], network_mode: host", None, 0),
+        ("restart: always", None, 0),
+        ("expose: [80]", Some(0), 0),
+        ("expose: [80]", Some(1), 1),
+    ] {
+        let labels = json!({"MEROS_COMPOSE_SERVICE": "a", "MEROS_COMPOSE_DEFAULTS": "compose"});
+        let app = deployed_with.map(
+            |share| json!({"labels": labels, "upgradeStrategy": {"maximumOverCapacity": share}}),
+        );
+        let text = format!("services: {{a: {{image: x, {keys}}}}}");
+        map_for(&[("c.yaml", text.as_bytes())], &Selection::default(), &Deployed::of(app.iter()))
+            .assert_has("/upgradeStrategy/maximumOverCapacity", &json!(wanted));
+    }
+}
+
+#[test]
+fn the_retries_of_a_check_reach_the_agent_unless_that_would_restart_the_service() {
+    let text = b"services: {a: {image: x, healthcheck: {test: ping, retries: 10}}}";
+    let label = "/labels/MEROS_IMAGE_HEALTHCHECK";
+    let mut app = map(&[("c.yaml", text)]).group["apps"][0].take();
+    for wanted in [json!("retries=10"), Value::Null] {
+        map_for(&[("c.yaml", text)], &Selection::default(), &Deployed::of([&app].into_iter()))
+            .assert_has(label, &wanted);
+        *app.pointer_mut(label).expect("a new service has it") = Value::Null;
+    }
+}

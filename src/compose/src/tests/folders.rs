@@ -8,7 +8,7 @@ use crate::{Deployed, Selection};
 /// A project with the empty folder `sub`, in which `files` are then made.
 fn project(service: &str, files: &[&str], before: Option<&Mapped>) -> Mapped {
     let text = format!("name: s\nservices: {{a: {{restart: always, {service}}}}}");
-    let mut all = vec![("c.yaml", text.as_bytes()), (".gitignore", b"*.log\n")];
+    let mut all = vec![("c.yaml", text.as_bytes()), (".gitignore", b"*.log\n*.built\n")];
     all.extend(files.iter().map(|name| (*name, &b"x"[..])));
     let members = before.and_then(|it| it.group["apps"].as_array());
     let mut deployed = Deployed::of(members.into_iter().flatten());
@@ -154,4 +154,14 @@ fn what_needs_docker_is_refused_where_no_agent_has_it() {
         map_for(&[("c.yaml", text.as_bytes())], &Selection::default(), &deployed)
             .assert_says("error", why);
     }
+}
+
+#[test]
+fn a_folder_with_only_ignored_files_is_never_empty_unasked() {
+    let (writable, files) = ("image: app, volumes: ['./sub:/www']", &["sub/page.built"]);
+    project(writable, files, None).assert_says("error", "./sub has only ignored files");
+    let read_only = project("image: app, volumes: ['./sub:/www:ro']", files, None);
+    assert_eq!(choices(&read_only), json!({"./sub": "send"}));
+    let deployed = project(writable, files, Some(&project(writable, &[], None)));
+    assert_eq!(choices(&deployed), json!({"./sub": "volume"}));
 }
