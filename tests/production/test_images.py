@@ -199,10 +199,10 @@ class Registry(WithMember):
             self.assert_refused(self.one, f"{command} meros.internal/shop/web:1", "blog has no right to the image")
         self.assert_member_is_refused("app run meros.internal/shop/typo", "has no image typo:latest")
 
-    def builds(self):
+    def builds(self, app="web"):
         """What the instances of the app run."""
         has_nginx = "sh -c 'test -e /usr/sbin/nginx && echo nginx || echo busybox'"
-        return [self.member(f"exec {task} -- {has_nginx}").strip() for task in tasks(self.one, "shop/web")]
+        return [self.member(f"exec {task} -- {has_nginx}").strip() for task in tasks(self.one, f"shop/{app}")]
 
     def pin_and_roll_back(self):
         name = "meros.internal/shop/web:1"
@@ -219,6 +219,14 @@ class Registry(WithMember):
         self.member("image prune --older-than 0s")
         self.member("app rollback web --monitor 0s")
         self.assertEqual(self.builds(), ["nginx"] * 3)
+        self.member(f"image push {IMAGES}/nginx.tar pulled:1")
+        self.member("app run --name pulled --pull always --monitor 0s --stop-grace-period 0s meros.internal/shop/pulled:1 sleep 99999")
+        for image, change in (("busybox", "restart pulled"), ("nginx", "update pulled --env BUILD=3")):
+            self.member(f"image push {IMAGES}/{image}.tar pulled:1")
+            self.member(f"app {change} --monitor 0s")
+            self.assertEqual(self.builds("pulled"), [image])
+        self.member("app remove pulled")
+        self.member("image remove pulled:1")
 
     def resume_verify_and_refuse_uploads(self):
         content = os.urandom(3 << 20)
@@ -306,6 +314,7 @@ class Deploy(WithMember):
             self.deploy_a_dockerfile_alone()
             self.build_from_mounted_sources()
             self.keep_what_services_write()
+            self.leave_the_release_alone()
             self.pin_a_tag_of_another_registry()
             self.build_with_the_hosts_program()
 
@@ -390,6 +399,7 @@ class Deploy(WithMember):
         self.assertEqual(eventually(self.laptop, f"curl -sf {address}"), "kept one\n")
         self.write("api/start", "echo the port is taken; exit 3")
         self.assert_member_is_refused("deploy api", "the port is taken")
+        self.assertEqual(self.laptop.run(f"curl -sf {address}"), "kept one\n")
         self.write("api/start", "sleep 5; echo no database; exit 3")
         self.assert_member_is_refused("deploy api", "(?s)no database.*failed")
         self.write("api/start", "sleep 2; echo $WORD two >/tmp/index.html; exec httpd -f -p 8000 -h /tmp")
@@ -438,6 +448,41 @@ class Deploy(WithMember):
         logs = [it.run("cat /var/lib/notes/data/log 2>/dev/null || true") for it in (self.one, self.two, self.three)]
         self.assertEqual(sorted(logs), ["", "", "started\n" * 4])
 
+    def leave_the_release_alone(self):
+        """Neither `compose run` nor a deployment that fails changes what runs."""
+
+        def write(word, migration):
+            common = {"stop_grace_period": "0s", "secrets": ["key"]}
+            services = {
+                "db": {"image": "busybox", "command": "sleep 999", "environment": {"WORD": word}, **common},
+                "migrate": {"build": "image", "command": migration},
+                "web": {"build": "image", "command": "sleep 999", "volumes": ["./app:/app"], **common},
+            }
+            services["web"]["depends_on"] = {"db": {"condition": "service_started"}, "migrate": {"condition": "service_completed_successfully"}}
+            files = {"compose.yaml": json.dumps({"services": services, "secrets": {"key": {"file": "key"}}}), "key": word, "app/word": word}
+            for name, text in (files | {"image/Dockerfile": f"FROM {CLIENT}:5000/busybox\nCOPY word /", "image/word": word}).items():
+                self.write(f"live/{name}", text)
+
+        def release():
+            files = self.member("exec live/web -- cat /word /app/word /run/secrets/key")
+            return files, self.member("job run --image meros.internal/shop/live-web -- cat /word")[-3:], tasks(self.one, "shop/live/db")
+
+        write("one", "true")
+        self.deploy("live")
+        before = release()
+        self.assertEqual(before[:2], ("oneoneone", "one"))
+        write("two", "false")
+        run = "compose -f live/compose.yaml run --rm web cat /word /app/word /run/secrets/key </dev/null"
+        self.assertEqual(self.member(run)[-9:], "twooneone")
+        self.assertEqual(release(), before)
+        self.assert_member_is_refused("deploy live --monitor 0s", "migrate failed")
+        self.assertEqual(self.member("job run --image meros.internal/shop/live-web -- cat /word")[-3:], "one")
+        write("two", "true")
+        self.deploy("live")
+        self.assertEqual(release()[:2], ("twotwotwo", "two"))
+        self.assertNotIn("candidate", self.member("image list"))
+        self.member("compose -f live/compose.yaml down --volumes")
+
     def keep_own_files(self):
         def restarts(before):
             return (found := tasks(self.laptop, "blog/web")) and found.keys() != before.keys()
@@ -484,6 +529,8 @@ class Deploy(WithMember):
         self.keep_a_volume_of_its_image()
         meros(self.one, "app rollback tools/tool --monitor 0s")
         self.assertEqual(has_redis(), [False, False])
+        meros(self.one, f"app update tools/tool --image {CLIENT}:5000/tool:1 --monitor 0s")
+        self.assertEqual(has_redis(), [True, True])
 
     def keep_a_volume_of_its_image(self):
         for word, command in (("one", "set order bicycle"), ("two", "get order")):

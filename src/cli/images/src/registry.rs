@@ -51,6 +51,15 @@ impl Registry {
         Ok(digest_of(text.as_bytes()))
     }
 
+    /// Removes a tag, if it exists.
+    pub(crate) async fn untag(&self, tag: &Tag) -> Result<(), Failure> {
+        let path = self.path(&tag.name, &format!("manifests/{}", tag.tag));
+        match repeated(async || self.ask(Method::DELETE, &path, &[], Vec::new()).await).await {
+            Err(failure) if !failure.has_status(StatusCode::NOT_FOUND) => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns a JSON document with its digest.
     async fn read(&self, path: &str) -> Result<(String, Value), Failure> {
         let whole = async || {

@@ -2,7 +2,7 @@
 meros image builder buildah
 meros namespace update blog --allow build
 as blog
-undo image remove "$N" "$N:pushed" "$N-web"
+undo image remove "$N" "$N:pushed" "$N-web:candidate"
 undo app remove "$N"
 printf 'FROM busybox\nCOPY page /\nSTOPSIGNAL SIGKILL\nCMD ["sleep", "99999"]\n' >Dockerfile
 echo one >page
@@ -18,7 +18,7 @@ meros compose -p "$N" build
 meros image push "$IMAGES/busybox.tar" "$N:pushed"
 shows "$N-web" meros image list
 shows layers meros image show "$N:pushed"
-meros image remove "$N" "$N:pushed" "$N-web"
+meros image remove "$N" "$N:pushed" "$N-web:candidate"
 lacks "$N" meros image list
 meros image prune --older-than 0s
 meros app rollback "$N"

@@ -46,5 +46,5 @@ pub(super) async fn build(build: &Build<'_>) -> Result<String, Failure> {
             push::saved_by(&["buildah", "push", "--quiet", id.trim(), "docker-archive:{}"], None)?
         }
     };
-    push::send(&build.registry, &build.tag, &image, Some(&build.source)).await
+    push::send(&build.registry, &build.written, &image, Some(&build.source)).await
 }

@@ -6,6 +6,9 @@
 //! ```
 //!
 //! So neither the job nor its agent has a right to the registry.
+//!
+//! A project's build first gets the tag [`CANDIDATE`]. Its own tag moves when its deployment has succeeded, since jobs
+//! look that up at each run.
 
 mod command;
 mod context;
@@ -34,6 +37,9 @@ use meros_cli_tasks::blobs::digest_of;
 /// Stands for the digest of an image until that is built.
 pub const UNBUILT: &str = "sha256:0000000000000000000000000000000000000000000000000000000000000000";
 
+/// The tag of a project's last build, until that has been deployed.
+const CANDIDATE: &str = "candidate";
+
 /// How images are built.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Builds")]
@@ -58,6 +64,10 @@ pub struct Options {
 /// An image whose sources have been read.
 pub struct Build<'a> {
     pub tag: Tag,
+    /// The tag that a new build gets: `tag`, or the candidate beside it.
+    pub written: Tag,
+    /// The digest that `tag` leads to.
+    released: Option<String>,
     recipe: &'a Recipe,
     options: &'a Options,
     registry: Registry,
@@ -66,9 +76,9 @@ pub struct Build<'a> {
     builder: String,
     /// The digest of all that it is made from, apart from secrets and base images.
     source: String,
-    /// What the tag leads to, if that has the same source and is whole.
+    /// What one of the tags leads to, if that has the same source and is whole.
     unchanged: Option<String>,
-    /// The layers of the tag's image, as far as the cluster has them.
+    /// The layers of their images, as far as the cluster has them.
     known_layers: BTreeSet<String>,
 }
 
@@ -80,6 +90,26 @@ impl<'a> Build<'a> {
         recipe: &'a Recipe,
         options: &'a Options,
     ) -> Result<Self, Failure> {
+        Self::prepare_under(cluster, [tag.clone(), tag], recipe, options).await
+    }
+
+    /// The same for a project, whose tag moves only with [`Self::release`].
+    pub async fn prepare_candidate(
+        cluster: &Cluster,
+        tag: Tag,
+        recipe: &'a Recipe,
+        options: &'a Options,
+    ) -> Result<Self, Failure> {
+        let candidate = Tag { tag: CANDIDATE.to_owned(), ..tag.clone() };
+        Self::prepare_under(cluster, [tag, candidate], recipe, options).await
+    }
+
+    async fn prepare_under(
+        cluster: &Cluster,
+        [tag, written]: [Tag; 2],
+        recipe: &'a Recipe,
+        options: &'a Options,
+    ) -> Result<Self, Failure> {
         let context = Context::pack(recipe)?;
         let registry = Registry::open(&cluster.master, &tag.namespace).await?;
         let secrets = Vec::from_iter(recipe.secrets.keys());
@@ -87,17 +117,23 @@ impl<'a> Build<'a> {
         let source = json!([context.part.digest, recipe.options(), secrets, builder]);
         let source = digest_of(source.to_string().as_bytes());
         let (mut known_layers, mut unchanged) = (BTreeSet::new(), None);
-        if let Some((digest, manifest)) = registry.manifest(&tag).await? {
+        let current = registry.manifest(&tag).await?;
+        let released = current.as_ref().map(|(digest, _)| digest.clone());
+        let candidate = if written == tag { None } else { registry.manifest(&written).await? };
+        for (digest, manifest) in current.into_iter().chain(candidate) {
             for layer in manifest.layers() {
                 known_layers.extend(registry.has(layer).await.then(|| layer.to_owned()));
             }
             let is_same = manifest.source() == source && !options.no_cache && !options.pull;
             let is_whole = manifest.layers().all(|it| known_layers.contains(it));
-            unchanged =
-                (is_same && is_whole && registry.has(manifest.config()).await).then_some(digest);
+            if is_same && is_whole && registry.has(manifest.config()).await {
+                unchanged = Some(digest);
+            }
         }
         Ok(Self {
             tag,
+            written,
+            released,
             recipe,
             options,
             registry,
@@ -112,6 +148,22 @@ impl<'a> Build<'a> {
     /// The image's digest, if there is nothing to build.
     pub fn unchanged(&self) -> Option<&str> {
         self.unchanged.as_deref()
+    }
+
+    /// Whether its tag leads to the build `digest`.
+    pub fn is_released(&self, digest: &str) -> bool {
+        self.released.as_deref() == Some(digest)
+    }
+
+    /// Moves its tag to the build `digest`, which has been deployed, and removes the candidate.
+    pub async fn release(&self, digest: &str) -> Result<(), Failure> {
+        if !self.is_released(digest) {
+            let built = Tag { tag: digest.to_owned(), ..self.tag.clone() };
+            let gone = || Failure::new(format!("{}@{digest} is gone from the registry", self.tag));
+            let (_, manifest) = self.registry.manifest(&built).await?.ok_or_else(gone)?;
+            self.registry.put(&self.tag, &manifest).await?;
+        }
+        self.registry.untag(&self.written).await
     }
 
     /// Fails if the cluster would refuse the build.
@@ -142,8 +194,8 @@ impl<'a> Build<'a> {
         let Some(twin) = finished.iter().find(is_twin) else {
             return Ok(None);
         };
-        match self.registry.manifest(&twin.tag).await? {
-            Some((_, manifest)) => self.registry.put(&self.tag, &manifest).await.map(Some),
+        match self.registry.manifest(&twin.written).await? {
+            Some((_, manifest)) => self.registry.put(&self.written, &manifest).await.map(Some),
             None => Ok(None),
         }
     }
@@ -186,6 +238,6 @@ impl<'a> Build<'a> {
         let config =
             crate::Part::of_bytes(config).map_err(|error| Failure::new(error.to_string()))?;
         self.registry.send(&config).await?;
-        self.registry.put(&self.tag, &Manifest::new(&config, layers, Some(&self.source))).await
+        self.registry.put(&self.written, &Manifest::new(&config, layers, Some(&self.source))).await
     }
 }

@@ -60,6 +60,11 @@ impl Pending {
         Ok(pending)
     }
 
+    /// Only the missing networks are stored.
+    pub(super) fn keep_existing(&mut self) {
+        self.networks.retain(|(_, body)| body["version"] == 0);
+    }
+
     /// A line for each.
     pub(super) fn changes(&self) -> impl Iterator<Item = Change> {
         self.networks.iter().map(|(name, body)| {

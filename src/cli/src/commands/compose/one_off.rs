@@ -1,30 +1,40 @@
-//! `run`: starts what a service depends on, and runs a command with its settings as a job.
+//! `run`: runs a command with the settings of a service as a job, after the services that it depends on.
+//!
+//! Invariant: it creates only what the project lacks. No deployed service, secret, config, network, tag or merged
+//! folder changes.
 
 use std::fs;
 use std::os::unix::fs::FileTypeExt;
+use std::time::Duration;
 
+use meros_api::jobs::JobStatus;
 use meros_cli_apps::app::change::Change;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::apps::{completed, given_up};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::format::Format;
 use meros_cli_tasks::job::{self, job_path};
 use meros_compose::{OneOff, Selection};
-use meros_draft::json::text;
-use meros_proto::labels::COMPOSE_SERVICE;
+use meros_draft::json::{items, text};
+use meros_proto::labels::{AUTOSCALE, COMPOSE_SERVICE};
 use meros_sdk::http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::changes::ChangeFlags;
-use super::running::Running;
+use super::jobs::{Runner, Wait};
+use super::running::{Running, service_of};
 use super::up::{self, UpFlags};
 use super::{Operands, Shared};
+
+/// How often a service is read while it comes up.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 #[group(id = "compose-run")]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct Flags {
-    /// Don't start the services that it depends on
+    /// Don't start or wait for the services that it depends on
     #[arg(long)]
     no_deps: bool,
     /// Remove the job when it has ended, instead of a day later
@@ -81,8 +91,15 @@ pub(super) async fn run(shared: &Shared, batch: &Api, flags: Flags) -> Result<()
     let id = text(&job.definition["id"]).to_owned();
     // Standard output is the command's.
     let change = Change::with_defaults(flags.cluster.clone(), Format::default()).quiet(true);
+    let is_needed = |member: &&Value| service_of(member).is_some_and(|it| stack.kept.contains(it));
+    for app in running.apps().filter(is_needed) {
+        await_app(&Api::marathon(&flags.cluster.marathon), text(&app["id"])).await?;
+    }
+    for job in running.jobs.own().filter(is_needed) {
+        await_job(&Runner { batch, change: &change }, job).await?;
+    }
     let quietly = ChangeFlags { dry_run: false, volumes: false, hides_changes: true, change };
-    up::run(stack, running, batch, &UpFlags::default(), quietly).await?;
+    up::run(stack, running, batch, &UpFlags::only_adding(), quietly).await?;
 
     let result =
         job::run::start(batch, &Api::master(&flags.cluster.master), &id, &json!({}), flags.detach)
@@ -92,6 +109,52 @@ pub(super) async fn run(shared: &Shared, batch: &Api, flags: Flags) -> Result<()
         let _ = batch.call(Method::DELETE, &job_path(&id), None).await;
     }
     result
+}
+
+/// Waits until a deployed service is up. Fails if it won't come up by itself.
+async fn await_app(marathon: &Api, id: &str) -> Result<(), Failure> {
+    let mut has_waited = false;
+    loop {
+        let answer: Value = marathon.get(&format!("/v2/apps{id}")).await?;
+        let app = &answer["app"];
+        let has_checks = items(&app["healthChecks"]).next().is_some();
+        let up = &app[if has_checks { "tasksHealthy" } else { "tasksRunning" }];
+        let is_idle = app["instances"] == 0 && app["labels"][AUTOSCALE].is_string();
+        if up.as_u64() > Some(0) || completed(app) > 0 || is_idle {
+            return Ok(());
+        }
+        let service = service_of(app).unwrap_or(id);
+        let (state, verb) = if app["instances"] == 0 {
+            ("is stopped", "start")
+        } else if given_up(app) > 0 {
+            ("has failed", "up")
+        } else if app["tasksUnhealthy"].as_u64() > Some(0) {
+            ("is unhealthy", "restart")
+        } else {
+            if !std::mem::replace(&mut has_waited, true) {
+                errln!("waiting for {service}; `meros why {id}` explains");
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            continue;
+        };
+        return Err(not_ready(service, state, verb));
+    }
+}
+
+/// Waits for the run of a deployed job, and starts none.
+async fn await_job(runner: &Runner<'_>, job: &Value) -> Result<(), Failure> {
+    match JobStatus::of(job).last_run {
+        Some(last) if last.ended_at.is_none() => runner.complete(job, Wait::UntilEnd).await,
+        Some(last) if last.state != "succeeded" => {
+            Err(not_ready(service_of(job).unwrap_or_default(), "has not succeeded", "up"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn not_ready(service: &str, state: &str, verb: &str) -> Failure {
+    Failure::new(format!("the command depends on {service}, which {state}"))
+        .hint(format!("run `meros compose {verb} {service}` first, or add --no-deps"))
 }
 
 /// `psql <dump.sql` must not succeed without its input. A pipe may be one that nobody writes to, as in CI.

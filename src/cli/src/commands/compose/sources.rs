@@ -1,5 +1,7 @@
 //! Builds a project's images and sends its files, and puts their digests into its definitions.
 
+use std::collections::BTreeMap;
+
 use meros_api::previews;
 use meros_cli_images::build::{Build, Options, UNBUILT};
 use meros_cli_images::{Part, Registry, Tag};
@@ -13,6 +15,8 @@ use meros_compose::{LocalSources, Stack};
 pub(super) struct Unsent<'a> {
     builds: Vec<Build<'a>>,
     files: Vec<Part>,
+    /// The digests of the builds that `send` has made, by their images.
+    built: BTreeMap<String, String>,
 }
 
 impl<'a> Unsent<'a> {
@@ -34,14 +38,15 @@ impl<'a> Unsent<'a> {
             files.push(part);
         }
         for (image, recipe) in &sources.builds {
-            let build = Build::prepare(cluster, Tag::parse(image)?, recipe, options).await?;
+            let build =
+                Build::prepare_candidate(cluster, Tag::parse(image)?, recipe, options).await?;
             stack.pin(image, build.unchanged().unwrap_or(UNBUILT));
             if let Some(digest) = build.unchanged() {
                 super::pins::keep_volumes(stack, image, &build.volumes(digest).await?);
             }
             builds.push(build);
         }
-        Ok(Self { builds, files })
+        Ok(Self { builds, files, built: BTreeMap::new() })
     }
 
     /// The images that would be built.
@@ -63,7 +68,7 @@ impl<'a> Unsent<'a> {
 
     /// Returns whether the definitions have changed.
     pub(super) async fn send(
-        &self,
+        &mut self,
         cluster: &Cluster,
         batch: &Api,
         stack: &mut Stack,
@@ -77,6 +82,7 @@ impl<'a> Unsent<'a> {
             let image = build.tag.to_string();
             stack.pin(&image, &digest);
             super::pins::keep_volumes(stack, &image, &build.volumes(&digest).await?);
+            self.built.insert(image, digest);
         }
         // After the builds, which may take longer than `meros image prune` spares new files.
         if !self.files.is_empty() {
@@ -88,6 +94,26 @@ impl<'a> Unsent<'a> {
             }
         }
         Ok(self.changes().next().is_some())
+    }
+
+    /// Whether [`Self::release`] would move a tag.
+    pub(super) fn moves_tags(&self) -> bool {
+        self.digests().any(|(build, digest)| !build.is_released(digest))
+    }
+
+    /// Moves the project's tags to its builds. Call it once they are deployed.
+    pub(super) async fn release(&self) -> Result<(), Failure> {
+        for (build, digest) in self.digests() {
+            build.release(digest).await?;
+        }
+        Ok(())
+    }
+
+    fn digests(&self) -> impl Iterator<Item = (&Build<'a>, &str)> {
+        self.builds.iter().filter_map(|build| {
+            let built = self.built.get(&build.tag.to_string()).map(String::as_str);
+            Some((build, built.or(build.unchanged())?))
+        })
     }
 }
 
@@ -102,8 +128,10 @@ pub(super) async fn build(
         errln!("warning: no service has a `build`");
     }
     for (image, recipe) in &stack.sources.builds {
-        let build = Build::prepare(cluster, Tag::parse(image)?, recipe, options).await?;
-        outln!("{image}@{}", build.finish(cluster, batch).await?);
+        let build = Build::prepare_candidate(cluster, Tag::parse(image)?, recipe, options).await?;
+        let digest = build.finish(cluster, batch).await?;
+        let tag = if build.is_released(&digest) { &build.tag } else { &build.written };
+        outln!("{tag}@{digest}");
     }
     Ok(())
 }

@@ -57,6 +57,9 @@ pub(super) struct UpFlags {
     /// In `meros apply`, --prune alone wouldn't remove its services.
     #[arg(skip)]
     pub(super) needs_adoption: bool,
+    /// For `compose run`: whatever the project has in the cluster stays as it is.
+    #[arg(skip)]
+    only_adds: bool,
     #[arg(skip)]
     pub(super) build_options: meros_cli_images::build::Options,
 }
@@ -64,6 +67,10 @@ pub(super) struct UpFlags {
 impl UpFlags {
     pub(super) fn pruning_if(prune: bool) -> Self {
         Self { prune, ..Self::default() }
+    }
+
+    pub(super) fn only_adding() -> Self {
+        Self { only_adds: true, ..Self::default() }
     }
 }
 
@@ -105,8 +112,10 @@ pub(super) async fn run(
     }
     check_owners(&marathon, &stack, &before).await?;
     let removals = removals(&stack, &before, up, &flags)?;
+    let follows_removals = up.prune || up.needs_adoption || !removals.is_empty();
+    let preview_path = &apply::preview_path("apps", follows_removals);
     let (cluster, sources) = (&flags.change.cluster.clone(), std::mem::take(&mut stack.sources));
-    let unsent = Unsent::read(cluster, &sources, &up.build_options, &mut stack).await?;
+    let mut unsent = Unsent::read(cluster, &sources, &up.build_options, &mut stack).await?;
     if flags.dry_run && !flags.hides_changes {
         Box::pin(unsent.check(cluster, batch)).await?;
     }
@@ -116,9 +125,13 @@ pub(super) async fn run(
         (false, _) => Lookup::None,
     };
     Box::pin(pins::pin(&cluster.master, &mut stack, &before, lookup)).await;
-    let networks = Pending::read(&flags.change.cluster.master, &stack).await?;
+    let mut networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
-    let mut checked = preview(&stack, (&marathon, batch)).await?;
+    if up.only_adds && before.apps().chain(before.jobs.own()).next().is_some() {
+        networks.keep_existing();
+        values.keep_existing(&mut stack);
+    }
+    let mut checked = preview(&stack, preview_path, (&marathon, batch)).await?;
     let volumes = match Adoptions::find(&flags.change.cluster.master, &stack, &up.volumes_on).await
     {
         Err(failure) if up.volumes_on.is_empty() && joining::lacks_masters(&failure) => {
@@ -149,7 +162,7 @@ pub(super) async fn run(
         let stored = values.store(&mut stack).await?;
         stored.iter().filter(|_| !flags.change.is_silent()).for_each(|line| outln!("{line}"));
         if !stored.is_empty() || has_built {
-            checked = preview(&stack, (&marathon, batch)).await?;
+            checked = preview(&stack, preview_path, (&marathon, batch)).await?;
         }
     } else if !stack.values.is_empty() && !flags.hides_changes {
         errln!(
@@ -169,7 +182,9 @@ pub(super) async fn run(
     }
     // First, because a renamed service needs the ports of its predecessor.
     flags.remove(batch, &removals).await?;
-    let (mut change, ids) = (flags.change, stack.ids());
+    // Tags move only after a success, so the command waits for that.
+    let change = flags.change.waiting_if(!up.only_adds && unsent.moves_tags());
+    let (mut change, ids) = (change, stack.ids());
     if changes_apps {
         // The deployment of a service that doesn't come up never ends, and this may be its repair.
         change = removal::unlocking(change, &Vec::from_iter(ids.iter().map(String::as_str))).await;
@@ -183,15 +198,23 @@ pub(super) async fn run(
         batch,
         waits_for_all: up.wait,
     };
-    start.all_steps().await.map(|()| differences)
+    start.all_steps().await?;
+    if !up.only_adds {
+        Box::pin(unsent.release()).await?;
+    }
+    Ok(differences)
 }
 
 /// Has the frameworks check all definitions, and compare them with what they have.
-async fn preview(stack: &Stack, (marathon, batch): (&Api, &Api)) -> Result<Preview, Failure> {
+async fn preview(
+    stack: &Stack,
+    path: &str,
+    (marathon, batch): (&Api, &Api),
+) -> Result<Preview, Failure> {
     let (definitions, locate) = (stack.definitions(), |path: &str| stack.locate(path));
     let mut changes = match stack.apps.is_empty() {
         true => Vec::new(),
-        false => apply::preview(marathon, "/v2/preview/apps", &definitions, &locate).await?,
+        false => apply::preview(marathon, path, &definitions, &locate).await?,
     };
     let changes_apps = !changes.is_empty();
     for job in &stack.jobs {

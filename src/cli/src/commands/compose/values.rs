@@ -65,6 +65,14 @@ impl<'a> Stored<'a> {
         changes.collect()
     }
 
+    /// Takes the values that the cluster has out of `stack`, whose definitions go on naming the stored versions.
+    pub(super) fn keep_existing(&self, stack: &mut Stack) {
+        for change in self.changes(stack).iter().filter(|change| change.action == "update") {
+            errln!("the {} differs from your files, and stays as it was deployed", change.id);
+        }
+        stack.values.retain(|key, _| !self.found.contains_key(key));
+    }
+
     /// Stores the values, and has the definitions name the new versions. Returns a line for each that differed.
     pub(super) async fn store(&mut self, stack: &mut Stack) -> Result<Vec<String>, Failure> {
         let mut changes = Vec::new();

@@ -40,7 +40,7 @@ pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
     let existing = existing_app(&cluster.marathon, &id).await?;
     let action = if existing.is_some() { Action::Update } else { Action::Create };
     from_options::check(action, &flags.app_options)?;
-    let build = Build::prepare(cluster, tag, &recipe, &flags.options).await?;
+    let build = Build::prepare_candidate(cluster, tag, &recipe, &flags.options).await?;
     if flags.dry_run {
         build.check(cluster, &flags.batch.api()).await?;
         if action == Action::Create {
@@ -76,9 +76,10 @@ pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
     options.extend(flags.domain_rm.iter().map(|name| format!("--domain-rm={name}")));
     options.push(format!("--label={IMAGE}={}@{digest}", build.tag));
     options.extend(flags.app_options);
-    from_options::deploy(action, (&id, &build.tag.to_string()), options, flags.change)
-        .await
-        .map(|()| id)
+    // The tag moves only after a success, so the command waits for that.
+    let change = flags.change.waiting_if(!build.is_released(&digest));
+    from_options::deploy(action, (&id, &build.tag.to_string()), options, change).await?;
+    build.release(&digest).await.map(|()| id)
 }
 
 /// Fails for one with an outside image: a folder that happens to be named `db` must not replace the database.
