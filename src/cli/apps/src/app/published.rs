@@ -1,8 +1,8 @@
 //! Checks that the ports that a change publishes lead to its apps.
 //!
 //! Marathon refuses a port of another app. Before the change, a connection tells whether another program has it.
-//! After the change, the agents' reports do.
-//! A port that no agent could open is a failure; one that only some couldn't, a warning.
+//! After the change, the agents' reports do. A port that no agent could open is a failure; one that only some
+//! couldn't, a warning.
 
 use std::collections::BTreeSet;
 use std::fmt;
