@@ -102,6 +102,12 @@ impl Performer {
                 self.settings.networks.iter().for_each(|it| it.release(&container));
                 self.router.forget(container);
             }
+            Effect::KeepVolumes { agent, framework, order } => {
+                let volumes = &self.settings.image_volumes;
+                if let Err(error) = volumes.obey(&self.host.work_dir, &agent, &framework, &order) {
+                    warn!(%error, "could not record whether the volumes of an image have to last");
+                }
+            }
             Effect::Readiness { container, is_ready } => {
                 if let Some(it) = &self.settings.networks {
                     it.networks.set_ready(container, is_ready);
@@ -182,9 +188,9 @@ pub(crate) async fn observe(
             Input::Container(
                 id,
                 ContainerEvent::Started { .. } | ContainerEvent::Exited { .. },
-            ) if image_volumes.has_any(id) => {
-                Some(Input::Container(id.clone(), ContainerEvent::ImageVolumes))
-            }
+            ) => image_volumes
+                .paths(id)
+                .map(|paths| Input::Container(id.clone(), ContainerEvent::ImageVolumes { paths })),
             _ => None,
         };
         for input in facts.into_iter().chain(kept).chain([input]) {

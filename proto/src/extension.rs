@@ -13,7 +13,8 @@ use prost::Message as _;
 pub use crate::generated::meros::scheduler::v1::{
     Agent, Agents, Call, CommandResult, Demand, DemandReport, DemandSettings, DemandWithTerms,
     Event, Eviction, EvictionAnswer, EvictionAnswers, Evictions, Feature, Fetch, Fetched, Gang,
-    Hello, KeepPlaces, PlaceClaim, RunCommand, Terms, agent, call, event, eviction, fetched,
+    Hello, KeepPlaces, KeepVolumes, PlaceClaim, RunCommand, Terms, agent, call, event, eviction,
+    fetched,
 };
 use crate::ids::{AgentId, ExecutorId};
 pub use crate::labels::EXTENSIONS as LABEL;
@@ -23,6 +24,8 @@ use crate::v1;
 pub const SENDER: &str = "meros.master";
 /// The executor id of a MESSAGE that carries a [`RunCommand`] or its result.
 pub const COMMAND_RUNNER: &str = "meros.agent";
+/// The executor id of a MESSAGE that carries a [`KeepVolumes`].
+const VOLUME_KEEPER: &str = "meros.agent.volumes";
 /// The size of an encoded call.
 pub const CALL_BYTES_MAX: usize = 1 << 20;
 /// The name of the resource that carries a call.
@@ -136,21 +139,37 @@ pub fn unwrap_event(data: Bytes) -> Result<Option<event::Message>, ExtensionErro
 impl RunCommand {
     /// The MESSAGE that carries it to `agent`, without the framework's id.
     pub fn wrap(&self, agent: &AgentId) -> v1::scheduler::Call {
-        let message = v1::scheduler::call::Message {
-            agent_id: Some(agent.to_proto()),
-            executor_id: Some(v1::ExecutorId { value: Some(COMMAND_RUNNER.to_owned()) }),
-            data: Some(self.encode_to_vec().into()),
-        };
-        v1::scheduler::Call {
-            r#type: Some(v1::scheduler::call::Type::Message.into()),
-            message: Some(message),
-            ..v1::scheduler::Call::default()
-        }
+        message_to_agent(agent, COMMAND_RUNNER, self.encode_to_vec())
     }
 
     /// The request in a MESSAGE for `executor`, if it carries one.
     pub fn of_message(executor: &ExecutorId, data: &[u8]) -> Option<Self> {
         (executor.as_str() == COMMAND_RUNNER).then(|| Self::decode(data).ok())?
+    }
+}
+
+impl KeepVolumes {
+    /// The MESSAGE that carries it to `agent`, without the framework's id.
+    pub fn wrap(&self, agent: &AgentId) -> v1::scheduler::Call {
+        message_to_agent(agent, VOLUME_KEEPER, self.encode_to_vec())
+    }
+
+    /// The order in a MESSAGE for `executor`, if it carries one.
+    pub fn of_message(executor: &ExecutorId, data: &[u8]) -> Option<Self> {
+        (executor.as_str() == VOLUME_KEEPER).then(|| Self::decode(data).ok())?
+    }
+}
+
+fn message_to_agent(agent: &AgentId, executor: &str, data: Vec<u8>) -> v1::scheduler::Call {
+    let message = v1::scheduler::call::Message {
+        agent_id: Some(agent.to_proto()),
+        executor_id: Some(v1::ExecutorId { value: Some(executor.to_owned()) }),
+        data: Some(data.into()),
+    };
+    v1::scheduler::Call {
+        r#type: Some(v1::scheduler::call::Type::Message.into()),
+        message: Some(message),
+        ..v1::scheduler::Call::default()
     }
 }
 

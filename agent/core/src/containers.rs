@@ -60,8 +60,10 @@ impl Agent {
             (Some(key), ContainerEvent::ImageCheck(check)) => {
                 self.tasks.get_mut(&key).into_iter().for_each(|task| task.adopt_check(&check));
             }
-            (Some(key), ContainerEvent::ImageVolumes) => {
-                self.tasks.get_mut(&key).into_iter().for_each(|task| task.has_image_volumes = true);
+            (Some(key), ContainerEvent::ImageVolumes { paths }) => {
+                if let Some(task) = self.tasks.get_mut(&key) {
+                    task.image_volumes = Some(paths);
+                }
             }
             (Some(key), ContainerEvent::Lost) => {
                 let status = self.status_of_lost(now, &key, false);
@@ -77,7 +79,7 @@ impl Agent {
                 | ContainerEvent::Attached { .. }
                 | ContainerEvent::Joined { .. }
                 | ContainerEvent::ImageCheck(_)
-                | ContainerEvent::ImageVolumes
+                | ContainerEvent::ImageVolumes { .. }
                 | ContainerEvent::Lost,
             )
             | (_, ContainerEvent::UpdateFailed { .. }) => {}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_proto::containers::RuntimeKind;
-use meros_proto::extension::RunCommand;
+use meros_proto::extension::{KeepVolumes, RunCommand};
 use meros_proto::ids::{AgentId, ContainerId, FrameworkId};
 use meros_proto::machine::{Core, Outputs};
 use meros_proto::resources::Resources;
@@ -179,9 +179,16 @@ impl Agent {
             }
             FromMaster::ExecutorMessage { executor, data } => {
                 let request = RunCommand::of_message(&executor.executor, &data);
-                match request.filter(|_| self.executors.get(&executor).is_none()) {
-                    Some(request) => self.run_command(executor, request, out),
-                    None => self.pass_message(&executor, data, out),
+                let order = KeepVolumes::of_message(&executor.executor, &data);
+                match (request, order.zip(self.id.clone())) {
+                    (Some(request), _) if self.executors.get(&executor).is_none() => {
+                        self.run_command(executor, request, out);
+                    }
+                    (_, Some((order, agent))) => {
+                        let framework = executor.framework;
+                        out.effect(Effect::KeepVolumes { agent, framework, order });
+                    }
+                    _ => self.pass_message(&executor, data, out),
                 }
             }
             FromMaster::Kill { task, grace } => self.kill(now, &task, grace, out),

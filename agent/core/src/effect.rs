@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use meros_proto::ids::{AgentId, ContainerId, ExecutorId};
+use meros_proto::extension::KeepVolumes;
+use meros_proto::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
 use meros_proto::resources::{Resource, Resources};
 use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
@@ -75,6 +76,15 @@ pub enum Effect {
     /// The end of a container is on record, or was never asked for: its runtime need not keep it, and what
     /// was prepared for it is released.
     Forget(ContainerId),
+    /// A framework says whether the volumes of an image have to last.
+    KeepVolumes {
+        /// The id of this agent.
+        agent: AgentId,
+        /// The framework.
+        framework: FrameworkId,
+        /// Which volumes, and whether they have to last.
+        order: KeepVolumes,
+    },
     /// Whether the tasks of a member of the cluster's networks run and are healthy. It may be no news.
     Readiness {
         /// The container of a task or of its executor.

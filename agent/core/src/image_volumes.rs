@@ -10,7 +10,10 @@ use crate::task::Task;
 impl Task {
     /// The status with the label that says so.
     pub(crate) fn with_image_volumes(&self, status: Status) -> Status {
-        if self.has_image_volumes { self.with_label(status, IMAGE_VOLUMES, "true") } else { status }
+        match &self.image_volumes {
+            Some(paths) => self.with_label(status, IMAGE_VOLUMES, paths),
+            None => status,
+        }
     }
 
     pub(crate) fn with_label(&self, status: Status, key: &str, value: &str) -> Status {

@@ -255,7 +255,10 @@ pub enum ContainerEvent {
     /// Its image has a health check. Comes before `Started`.
     ImageCheck(Box<meros_proto::image_check::ImageCheck>),
     /// The volumes of its image are kept for a successor. Comes before `Started` and `Exited`.
-    ImageVolumes,
+    ImageVolumes {
+        /// The value of the label that tells its framework so.
+        paths: String,
+    },
     /// It runs.
     Started {
         /// Its first process.

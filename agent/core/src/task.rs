@@ -107,8 +107,8 @@ pub(crate) struct Task {
     pub(crate) container: ContainerId,
     /// Its container's, once that is known to have addresses of its own.
     pub(crate) network: Option<Network>,
-    /// The agent keeps the volumes of its image for a successor.
-    pub(crate) has_image_volumes: bool,
+    /// The paths of the volumes of its image, if the agent keeps files for a successor.
+    pub(crate) image_volumes: Option<String>,
     /// Its container has ended so, and the shell is concluding it.
     pub(crate) last_status: Option<Box<crate::status::Status>>,
     /// Those of its number start all or none.
@@ -200,7 +200,7 @@ impl Task {
             spec,
             container,
             network,
-            has_image_volumes: false,
+            image_volumes: None,
             last_status: None,
             group,
             phase,

@@ -74,7 +74,7 @@ impl TaskView {
             launching: matches!(task.phase, Phase::Queued | Phase::Preparing | Phase::Launching),
             ending: matches!(task.phase, Phase::Stopping { .. }),
             pid: task.pid(),
-            has_image_volumes: task.has_image_volumes,
+            has_image_volumes: task.image_volumes.is_some(),
             updates: task.updates.said().to_vec(),
         }
     }

@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! holder          the container that had it last
+//! paths           the paths of that container's volumes, one in each line
+//! owner           set while a framework wants the folder to last: its id and the label of its tasks, as JSON
 //! DIGEST/data     the files at the path with this digest, in the built-in runtime
 //! DIGEST.docker   the name of the daemon's volume for that path
 //! image-DIGEST    what containers of the image with this id have changed in it, with the label MEROS_KEEP_FILES
@@ -9,6 +11,7 @@
 //! ```
 //! It exists only if the image has a `VOLUME`, or the task has that label.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -19,6 +22,8 @@ use meros_runtime::whole_file::{replace, sync_folder};
 use crate::{Digest, Image, Seed};
 
 const HOLDER: &str = "holder";
+const PATHS: &str = "paths";
+const OWNER: &str = "owner";
 const DOCKER: &str = "docker";
 /// How many of an image's volumes are kept. Each begins as a copy.
 pub const KEPT_VOLUMES_MAX: usize = 32;
@@ -37,6 +42,9 @@ impl VolumeFolder {
             private::make_folder(&self.0)?;
             self.0.ancestors().take(2).try_for_each(sync_folder)?;
         }
+        if self.holder().as_ref() != Some(container) {
+            fs::write(self.0.join(PATHS), "")?;
+        }
         // Not synced: no container outlives the host's page cache.
         fs::write(self.0.join(HOLDER), container.as_str())
     }
@@ -44,6 +52,34 @@ impl VolumeFolder {
     /// The container that has taken it last.
     pub fn holder(&self) -> Option<ContainerId> {
         ContainerId::parse(&fs::read_to_string(self.0.join(HOLDER)).ok()?).ok()
+    }
+
+    /// Records that its holder has a volume at `path`.
+    pub fn add_path(&self, path: &Path) -> io::Result<()> {
+        let mut file = fs::File::options().append(true).create(true).open(self.0.join(PATHS))?;
+        writeln!(file, "{}", path.display())
+    }
+
+    /// The paths of its holder's volumes. `None`: an earlier release has started that container.
+    pub fn paths(&self) -> Option<Vec<String>> {
+        let text = fs::read_to_string(self.0.join(PATHS)).ok()?;
+        Some(text.lines().map(str::to_owned).collect())
+    }
+
+    /// For whom it has to last. `None`: it expires.
+    pub fn owner(&self) -> io::Result<Option<String>> {
+        match fs::read_to_string(self.0.join(OWNER)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Records for whom it has to last, or that it expires again.
+    pub fn set_owner(&self, owner: Option<&str>) -> io::Result<()> {
+        match owner {
+            Some(owner) => replace(&self.0.join(OWNER), owner.as_bytes(), 0o600),
+            None => fs::remove_file(self.0.join(OWNER)),
+        }
     }
 
     /// The directory for `path`. A new one has the image's files, or else belongs to `user`.
@@ -115,5 +151,15 @@ mod tests {
         let name = folder.docker_volume(&next, Path::new("/data")).unwrap();
         assert!(name.starts_with("meros-first-"), "{name}");
         assert_eq!(folder.docker_volumes().unwrap(), [name]);
+        assert_eq!((folder.paths(), folder.owner().unwrap()), (None, None));
+    }
+
+    #[test]
+    fn the_stored_sample_of_a_lasting_folder_names_its_paths_and_its_owner() {
+        let sample =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/formats/0.5.0/image-volumes");
+        let folder = VolumeFolder(sample);
+        assert_eq!(folder.paths().unwrap(), ["/data"]);
+        assert_eq!(folder.owner().unwrap().unwrap(), r#"["marathon","instance 1 db"]"#);
     }
 }

@@ -10,7 +10,6 @@ use meros_agent_containers::containerizer::{LaunchSpec, Nesting};
 use meros_agent_containers::names;
 use meros_agent_core::effect::Launch;
 use meros_agent_members::Applicant;
-use meros_agent_storage::image_volumes;
 use meros_proto::containers::RuntimeKind;
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
@@ -80,7 +79,7 @@ pub(crate) fn launch_spec(
         files: additions.files(),
         mounts: additions.mounts(),
         gpus: settings.gpus.access(&additions.devices),
-        image_volumes: image_volumes::folder_of(&host.work_dir, launch, &task),
+        image_volumes: settings.image_volumes.folder_of(&host.work_dir, launch, &task),
         limits: limits::of_task(&launch.task.resources, &task.limits, overhead, settings.cfs_quota),
         command,
         sandbox,

@@ -75,7 +75,8 @@ impl Performer {
             // They join no network.
             Effect::Readiness { .. } => {}
             // Pretended tasks write nothing.
-            Effect::CreateVolume { .. } | Effect::DestroyVolume(_) => {}
+            Effect::CreateVolume { .. } | Effect::DestroyVolume(_) | Effect::KeepVolumes { .. } => {
+            }
             Effect::Reply(reply, view) => reply.send(*view),
             // The state of one among thousands changes all the time.
             Effect::Log(Level::Info, message) => debug!(agent = member.number(), "{message}"),

@@ -6,8 +6,11 @@
 //! fills. A status says whether there is one, and only then does a restart wait for that agent
 //! (`marathon/core/src/volumes/of_images.rs`).
 //!
-//! Invariant: a folder has at most one container, and is deleted only after it has had none for a while in this life
-//! of the agent. So the time in which a host is off doesn't count.
+//! A framework can order that a folder lasts, as Marathon does for an instance with state. That framework and the
+//! label are then its *owner*, and find it whatever the role of the task and the id of the agent are.
+//!
+//! Invariant: a folder has at most one container, and is deleted only after it has had none and no owner for a while in
+//! this life of the agent. So the time in which a host is off doesn't count.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::path::{Path, PathBuf};
@@ -23,7 +26,8 @@ use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::effect::Launch;
 use meros_images::{Digest, VolumeFolder, tree};
 use meros_proto::containers::RuntimeKind;
-use meros_proto::ids::ContainerId;
+use meros_proto::extension::KeepVolumes;
+use meros_proto::ids::{AgentId, ContainerId, FrameworkId};
 use meros_proto::labels::IMAGE_VOLUMES;
 use meros_proto::v1;
 use meros_runtime::sync::lock;
@@ -49,38 +53,109 @@ pub struct ImageVolumes {
 struct Folders {
     holders: HashMap<PathBuf, ContainerId>,
     held: HashMap<ContainerId, PathBuf>,
+    /// Only those without an owner.
     idle_since: HashMap<PathBuf, Instant>,
+    /// The folder of each owner.
+    owned: HashMap<String, PathBuf>,
 }
 
-/// The folder that a task asks for. A new id of the agent makes it another, since the task may have run elsewhere since.
-pub fn folder_of(work_dir: &Path, launch: &Launch, task: &v1::TaskInfo) -> Option<PathBuf> {
-    let label = task.labels.as_ref()?.labels.iter().find(|it| it.key() == IMAGE_VOLUMES)?;
-    let role = launch.task.resources.allocations().keys().next().map(ToString::to_string);
-    let (agent, framework) = (launch.agent.as_str(), launch.task.key.framework.as_str());
-    let owner = serde_json::json!([
-        agent,
-        framework,
-        role,
-        meros_namespaces::is_confined(task),
-        label.value()
-    ]);
-    Some(
-        work_dir.join(work_dir::IMAGE_VOLUMES).join(Digest::of(owner.to_string().as_bytes()).hex()),
-    )
+/// What the name of a folder is made of. A new id of the agent makes it another, since the task may have run elsewhere.
+struct Name<'a> {
+    agent: &'a AgentId,
+    framework: &'a FrameworkId,
+    role: Option<&'a str>,
+    is_confined: bool,
+    label: &'a str,
+}
+
+impl Name<'_> {
+    fn path(&self, work_dir: &Path) -> PathBuf {
+        let Self { agent, framework, role, is_confined, label } = self;
+        let all = serde_json::json!([agent.as_str(), framework.as_str(), role, is_confined, label]);
+        work_dir.join(work_dir::IMAGE_VOLUMES).join(Digest::of(all.to_string().as_bytes()).hex())
+    }
+}
+
+fn owner(framework: &FrameworkId, label: &str) -> String {
+    serde_json::json!([framework.as_str(), label]).to_string()
 }
 
 impl ImageVolumes {
+    /// The folder that a task asks for.
+    pub fn folder_of(
+        &self,
+        work_dir: &Path,
+        launch: &Launch,
+        task: &v1::TaskInfo,
+    ) -> Option<PathBuf> {
+        let label = task.labels.as_ref()?.labels.iter().find(|it| it.key() == IMAGE_VOLUMES)?;
+        let role = launch.task.resources.allocations().keys().next().map(ToString::to_string);
+        let name = Name {
+            agent: &launch.agent,
+            framework: &launch.task.key.framework,
+            role: role.as_deref(),
+            is_confined: meros_namespaces::is_confined(task),
+            label: label.value(),
+        };
+        let owned = lock(&self.folders).owned.get(&owner(name.framework, name.label)).cloned();
+        Some(owned.unwrap_or_else(|| name.path(work_dir)))
+    }
+
     /// Takes over the folders of an earlier agent. Blocks.
     pub fn recover(&self, work_dir: &Path, exists: impl Fn(&ContainerId) -> bool) {
         let mut folders = lock(&self.folders);
         for path in paths::directories(&work_dir.join(work_dir::IMAGE_VOLUMES)) {
-            if let Some(container) = VolumeFolder(path.clone()).holder().filter(&exists) {
+            let folder = VolumeFolder(path.clone());
+            if let Ok(Some(owner)) = folder.owner() {
+                folders.owned.insert(owner, path.clone());
+            }
+            if let Some(container) = folder.holder().filter(&exists) {
                 folders.holders.insert(path.clone(), container.clone());
                 folders.held.insert(container, path);
-            } else {
+            } else if expires(&path) {
                 folders.idle_since.insert(path, Instant::now());
             }
         }
+    }
+
+    /// Makes a folder last, or lets it expire again. Blocks if that is a change.
+    ///
+    /// # Errors
+    /// Those of the operating system.
+    pub fn obey(
+        &self,
+        work_dir: &Path,
+        agent: &AgentId,
+        framework: &FrameworkId,
+        order: &KeepVolumes,
+    ) -> io::Result<()> {
+        let (owner, mut folders) = (owner(framework, &order.label), lock(&self.folders));
+        match (folders.owned.get(&owner).cloned(), order.keep) {
+            (None, true) => {
+                let (role, label) = (Some(order.role.as_str()), order.label.as_str());
+                let candidates = [false, true].map(|is_confined| {
+                    Name { agent, framework, role, is_confined, label }.path(work_dir)
+                });
+                let existing = candidates.into_iter().filter(|path| path.exists());
+                let Some(path) = existing.max_by_key(|path| folders.holders.contains_key(path))
+                else {
+                    return Ok(());
+                };
+                VolumeFolder(path.clone()).set_owner(Some(&owner))?;
+                folders.idle_since.remove(&path);
+                folders.owned.insert(owner, path);
+            }
+            (Some(path), false) => {
+                folders.owned.remove(&owner);
+                VolumeFolder(path.clone()).set_owner(None)?;
+                if !folders.holders.contains_key(&path) {
+                    folders.idle_since.insert(path, Instant::now());
+                    self.released.notify_one();
+                }
+            }
+            (Some(_), true) | (None, false) => {}
+        }
+        Ok(())
     }
 
     /// Gives a container that is about to start the folder that it asks for.
@@ -104,9 +179,10 @@ impl ImageVolumes {
         Ok(())
     }
 
-    /// Whether a runtime keeps any for this container.
-    pub fn has_any(&self, container: &ContainerId) -> bool {
-        lock(&self.folders).held.get(container).is_some_and(|it| it.exists())
+    /// The paths of a container's volumes, as its statuses have them. `None`: no runtime keeps any of its files.
+    pub fn paths(&self, container: &ContainerId) -> Option<String> {
+        let folder = VolumeFolder(self.folder(container).filter(|path| path.exists())?);
+        Some(folder.paths().map_or_else(|| "true".to_owned(), |paths| paths.join(":")))
     }
 
     /// The folder that a container has. It exists only if its image has a `VOLUME`.
@@ -119,7 +195,7 @@ impl ImageVolumes {
         let mut folders = lock(&self.folders);
         let Some(path) = folders.held.remove(container) else { return };
         folders.holders.remove(&path);
-        if path.exists() {
+        if path.exists() && expires(&path) {
             folders.idle_since.insert(path, Instant::now());
             self.released.notify_one();
         }
@@ -139,6 +215,7 @@ impl ImageVolumes {
     }
 
     /// The agent leaves the cluster, and its containers were removed. Nothing else would delete the daemon's volumes.
+    /// Folders with an owner stay, like named volumes, for the next agent with this work directory.
     pub async fn delete_all(&self, runtimes: &Runtimes) {
         if timeout(LEAVE_WAIT_MAX, self.delete_idle(Duration::ZERO, runtimes)).await.is_err() {
             warn!("some volumes of images are left to the next agent");
@@ -175,6 +252,11 @@ impl ImageVolumes {
     }
 }
 
+/// A folder whose owner can't be read has to last too.
+fn expires(path: &Path) -> bool {
+    matches!(VolumeFolder(path.to_owned()).owner(), Ok(None))
+}
+
 async fn delete(path: &Path, runtimes: &Runtimes) -> Result<(), String> {
     let folder = VolumeFolder(path.to_owned());
     for name in folder.docker_volumes().map_err(|it| it.to_string())? {
@@ -183,4 +265,38 @@ async fn delete(path: &Path, runtimes: &Runtimes) -> Result<(), String> {
     }
     let removed = aside("image volumes", move || tree::remove(&folder.0)).await;
     removed.ok_or("no thread could be started")?.map_err(|it| it.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_with_an_owner_outlasts_its_container_and_the_agent_until_it_is_given_up() {
+        let work_dir = tempfile::tempdir().unwrap();
+        let work_dir = work_dir.path();
+        let (agent, framework) = (&AgentId::parse("a").unwrap(), &FrameworkId::parse("f").unwrap());
+        let name = Name { agent, framework, role: Some("shop"), is_confined: true, label: "db" };
+        let (path, container) = (name.path(work_dir), ContainerId::parse("first").unwrap());
+        VolumeFolder(path.clone()).take(&container).unwrap();
+        let order = |keep| KeepVolumes { label: "db".to_owned(), role: "shop".to_owned(), keep };
+        let is_idle =
+            |volumes: &ImageVolumes| lock(&volumes.folders).idle_since.contains_key(&path);
+
+        let volumes = ImageVolumes::default();
+        volumes.recover(work_dir, |_| true);
+        volumes.obey(work_dir, agent, framework, &order(true)).unwrap();
+        volumes.release(&container);
+        assert!(!is_idle(&volumes));
+
+        let volumes = ImageVolumes::default();
+        volumes.recover(work_dir, |_| false);
+        let stranger = FrameworkId::parse("stranger").unwrap();
+        volumes.obey(work_dir, agent, &stranger, &order(false)).unwrap();
+        assert!(!is_idle(&volumes));
+        volumes.obey(work_dir, agent, framework, &order(false)).unwrap();
+        assert!(is_idle(&volumes));
+        volumes.obey(work_dir, agent, framework, &order(true)).unwrap();
+        assert!(!is_idle(&volumes));
+    }
 }

@@ -141,6 +141,7 @@ impl CallSender {
             Call::ReportReadiness { tasks } => self.calls.report_readiness(&tasks),
             Call::Extension(call) => self.calls.send_extension(call),
             Call::RunCommand { agent, command } => self.calls.send(command.wrap(&agent)),
+            Call::KeepVolumes { agent, order } => self.calls.send(order.wrap(&agent)),
             Call::Claim(write) => self.claims.try_send(write).map_err(|_| SendError::Full),
             Call::Reconcile { tasks } if tasks.len() > RECONCILED_MAX => tasks
                 .chunks(RECONCILED_MAX)

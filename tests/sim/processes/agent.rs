@@ -427,8 +427,8 @@ impl AgentProcess {
                 self.launcher.forget(&container);
                 self.volumes.users.remove(&container);
             }
-            // Its containers join no network.
-            Effect::Readiness { .. } => {}
+            // Its containers join no network, and their images have no volumes.
+            Effect::Readiness { .. } | Effect::KeepVolumes { .. } => {}
             Effect::CreateVolume { .. } => kernel.counts.add("a volume was created"),
             Effect::DestroyVolume(_) => kernel.counts.add("a volume was destroyed"),
             Effect::Reply(reply, view) => reply.send(*view),

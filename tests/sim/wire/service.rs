@@ -64,6 +64,7 @@ pub(crate) fn call(wanted: Wanted) -> Option<Call> {
         },
         Wanted::Extension(call) => meros_proto::extension::wrap_call(call),
         Wanted::RunCommand { agent, command } => command.wrap(&agent),
+        Wanted::KeepVolumes { agent, order } => order.wrap(&agent),
         Wanted::Reconcile { tasks } => reconcile(tasks),
         Wanted::ChangeRoles { .. } | Wanted::Claim(_) => return None,
     })

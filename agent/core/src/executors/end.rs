@@ -124,7 +124,7 @@ impl Agent {
             | ContainerEvent::Attached { .. }
             | ContainerEvent::Concluded { .. }
             | ContainerEvent::ImageCheck(_)
-            | ContainerEvent::ImageVolumes => {}
+            | ContainerEvent::ImageVolumes { .. } => {}
             ContainerEvent::Joined { address } => executor.address = Some(address),
             ContainerEvent::Started { pid } => self.executor_started(now, key, pid, out),
             ContainerEvent::UpdateFailed { message } => {

@@ -84,6 +84,13 @@ pub enum Call {
         /// What to run, and in which task.
         command: extension::RunCommand,
     },
+    /// Tells an agent whether the volumes of an image have to last. The call may get lost.
+    KeepVolumes {
+        /// The agent that has them.
+        agent: AgentId,
+        /// Which volumes, and whether they have to last.
+        order: extension::KeepVolumes,
+    },
     /// Writes or removes a claim on secrets.
     Claim(crate::ClaimWrite),
     /// Asks for the latest status of tasks; of all that the master knows when none is named.

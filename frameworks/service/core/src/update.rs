@@ -31,8 +31,9 @@ pub struct TaskUpdate {
     pub unreachable_since: Option<Timestamp>,
     /// Its addresses; empty where the status names none.
     pub addresses: Vec<IpAddress>,
-    /// Its agent keeps the volumes of its image for a successor.
-    pub has_image_volumes: bool,
+    /// Set if its agent keeps files for a successor. It has the paths of the image's volumes, separated by colons, or
+    /// `true` if the agent doesn't know them.
+    pub image_volumes: Option<String>,
     /// What its agent says of its end, if it asked for that.
     pub ending: Option<String>,
 }
@@ -80,7 +81,7 @@ impl TaskUpdate {
             check: None,
             unreachable_since: None,
             addresses: Vec::new(),
-            has_image_volumes: false,
+            image_volumes: None,
             ending: None,
         }
     }
@@ -111,11 +112,12 @@ impl TaskUpdate {
             unreachable_since: unreachable_nanos
                 .map(|nanos| Timestamp::from_nanos(u64::try_from(nanos).unwrap_or(0))),
             addresses,
-            has_image_volumes: status
+            image_volumes: status
                 .labels
                 .iter()
                 .flat_map(|it| &it.labels)
-                .any(|it| it.key() == IMAGE_VOLUMES),
+                .find(|label| label.key() == IMAGE_VOLUMES)
+                .map(|label| label.value().to_owned()),
             ending: status
                 .labels
                 .iter()

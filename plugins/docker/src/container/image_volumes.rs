@@ -33,6 +33,7 @@ impl Container {
         }
         let record = move || {
             let mount = |path: &PathBuf| {
+                folder.add_path(path)?;
                 Ok(Mount {
                     typ: Some(MountType::VOLUME),
                     source: Some(folder.docker_volume(&id, path)?),

@@ -66,6 +66,7 @@ fn directory(
     (image, path): (&Image, &Path),
 ) -> io::Result<PathBuf> {
     take(container, xfs_project, folder)?;
+    folder.add_path(path)?;
     folder.directory(image, path, container.user.owner().or(container.user.subordinate_owner()))
 }
 

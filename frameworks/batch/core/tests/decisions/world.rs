@@ -280,6 +280,7 @@ impl World {
             | Call::ChangeRoles { .. }
             | Call::Extension(_)
             | Call::RunCommand { .. }
+            | Call::KeepVolumes { .. }
             | Call::ReportReadiness { .. } => {}
         }
     }
