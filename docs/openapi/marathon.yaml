@@ -128,6 +128,11 @@ paths:
     get:
       operationId: listAppTasks
       summary: List an app's tasks
+      parameters:
+      - name: state
+        in: query
+        description: Only in Meros. Adds the last task of each instance that has state and no task, so that it can be wiped
+        schema: {type: boolean}
       responses:
         '200': {description: OK, content: {application/json: {schema: {$ref: marathon-definitions.yaml#/Tasks}}}}
         default: {$ref: '#/components/responses/Error'}
@@ -462,6 +467,10 @@ paths:
                 type: object
                 required: [relocations]
                 properties:
+                  staying:
+                    type: array
+                    items: {type: string}
+                    description: The apps and pods with an instance that can't leave the agent, because its state is there
                   relocations:
                     type: array
                     items:

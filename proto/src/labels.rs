@@ -108,6 +108,8 @@ labels! {
     FILES = "MEROS_FILES", [App, Job];
     /// Of an app: with `true`, all files of a container outlast a restart of its instance, like an image's `VOLUME`.
     KEEP_FILES = "MEROS_KEEP_FILES", [App];
+    /// Of an app or pod: with `true`, its image's `VOLUME`s and its host paths hold nothing that has to last.
+    STATELESS = "MEROS_STATELESS", [App];
     /// Of a job or its task: what Slurm's commands have made it from, as JSON.
     SLURM = "MEROS_SLURM", [Job];
 
@@ -121,7 +123,7 @@ labels! {
     OWNER = "MEROS_OWNER", [];
     /// Of a task in a named network: the id of its app, pod or job, by which rules select it.
     APP = "MEROS_APP", [];
-    /// Of a task: the next one with this value gets the `VOLUME`s of its image. Of a status: the agent keeps some.
+    /// Of a task: the next one with this value gets the `VOLUME`s of its image. Of a status: their paths.
     IMAGE_VOLUMES = "MEROS_IMAGE_VOLUMES", [];
     /// Of a task: the agent confines it. The master sets it, to the namespace. On any other task it only takes rights away.
     CONFINED = "MEROS_CONFINED", [];

@@ -107,7 +107,8 @@ async fn postgres_gets_new_passwords_and_returns_from_a_bad_one_across_a_failove
     let start = "echo host all all all scram-sha-256 >/tmp/hba; exec docker-entrypoint.sh -h $HOST -p $PORT -c hba_file=/tmp/hba";
     let app = json!({
         "id": "/db", "cpus": 0.1, "mem": 256, "taskKillGracePeriodSeconds": 0,
-        "cmd": start,
+        // Only an empty database takes its password from the file.
+        "cmd": start, "labels": {"MEROS_STATELESS": "true"},
         "env": {"POSTGRES_PASSWORD_FILE": "/run/secrets/pw"}, "secrets": {"pw": {"source": "/db/password"}},
         "container": {"type": "MESOS", "docker": {"image": "postgres"}, "volumes": [{"containerPath": "/run/secrets/pw", "secret": "pw"}]},
         "healthChecks": [{"protocol": "COMMAND", "command": {"value": login}, "intervalSeconds": 3, "delaySeconds": 0, "timeoutSeconds": 2, "maxConsecutiveFailures": 0, "gracePeriodSeconds": 600}],

@@ -61,7 +61,8 @@ class Writers(Hosts):
             self.token = meros(self.one, "token create ann -n shop --policy deployer").strip()
             self.rename_a_service()
             self.member(f"app run --name shop/cache {QUICK} redis")
-            self.assertIn("/shop/cache loses the files in a VOLUME", self.member("app update shop/cache --env A=1 --detach 2>&1"))
+            stateless = "app update shop/cache --label MEROS_STATELESS=true --detach 2>&1"
+            self.assertIn("/shop/cache loses the files in a VOLUME", self.member(stateless))
             self.start_two_at_once_on_an_empty_volume()
 
     def mistype_the_image(self, app: str, image: str, token: str) -> None:

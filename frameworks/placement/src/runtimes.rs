@@ -118,6 +118,11 @@ impl Runtimes {
         })
     }
 
+    /// Whether Docker containers run in a daemon there, and not in the built-in runtime.
+    pub fn has_daemon(&self) -> bool {
+        self.has_daemon
+    }
+
     /// What the agent can do for confined tasks.
     pub fn for_namespaces(&self) -> Abilities {
         self.for_namespaces

@@ -29,6 +29,7 @@ mod pod;
 mod restart;
 mod rollout;
 mod secrets;
+mod state;
 mod templates;
 
 pub use autoscale::{Autoscale, Query};
@@ -47,6 +48,7 @@ pub(crate) use restart::RestartCondition;
 pub use restart::RestartPolicy;
 pub use rollout::{Rollback, Rollout, Share, Traffic};
 pub use secrets::{SecretSource, Secrets};
+pub(crate) use state::is_scratch;
 
 /// The labels that hold the text of `budget`, `placement` and `ordered`.
 const RULE_LABELS: [&str; 3] = [labels::DISRUPTION_BUDGET, labels::PLACEMENT, labels::ORDERED];

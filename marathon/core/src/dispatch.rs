@@ -12,6 +12,7 @@ use crate::path_id::PathId;
 use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
+use crate::volumes::state;
 
 impl Core for Marathon {
     type Input = Input;
@@ -77,6 +78,7 @@ impl Core for Marathon {
                 self.namespaces_changed(&changed, out);
                 self.volumes_changed(&changed);
                 self.volume_facts_changed(&changed);
+                state::note_objects(self, &changed);
                 self.routes_changed(now, &event, &changed);
             }
             Input::Master(MasterEvent::Offers(mut offers)) => {
@@ -112,6 +114,9 @@ impl Core for Marathon {
         self.reconciler.fetches.withdraw(out);
         self.reconciler.pulls_ahead.withdraw(now.mono, out);
         self.report_readiness(out);
+        if self.connection.is_up() {
+            self.keep_orders.send(&self.agents, out);
+        }
         self.send_kills(now, out);
         self.answer_evictions(out);
         self.send_claims(now, out);
@@ -174,6 +179,9 @@ impl Marathon {
         while let Some(app) = self.dirty.pop_first() {
             self.footprints.waiting.remove(&app);
             self.expire_vacancies(now, &app);
+            if let Some(target) = self.root.apps.get(&app).cloned() {
+                state::review(self, now, &target, out);
+            }
             self.review(now, &app, out);
             self.remember_volumes(&app);
             self.review_writers(&app);
@@ -197,6 +205,7 @@ impl Marathon {
         self.timers.set(Timer::ScaleCheck, now.mono + self.config.scale_check_every);
         let apps = self.root.apps.keys().chain(self.instances.by_app().keys());
         self.dirty.extend(apps.cloned());
+        self.instances.all().for_each(|instance| self.keep_orders.keep(instance));
         for top in Vec::from_iter(self.footprints.each.keys().cloned()) {
             self.footprints.note_shrinking_within(top);
         }

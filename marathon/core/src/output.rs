@@ -89,7 +89,7 @@ pub struct ChangeDone {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "the fields are the app or pod, and names of volumes")]
 pub enum EmptyStart {
-    /// All its instances end, and with them the `VOLUME`s of its image.
+    /// Its next instances don't get the files in the `VOLUME`s of its image.
     ImageVolume { app: PathId },
     /// All its instances end, and with them the files that they have kept over restarts.
     OwnFiles { app: PathId },

@@ -134,6 +134,7 @@ impl Marathon {
             slot: stored.slot,
             reservation: stored.reservation,
             image_home: stored.image_home,
+            state_host: stored.state_host.map(Arc::new),
             leaving: stored.leaving,
         };
         if instance.reservation.as_ref().is_some_and(|it| !it.is_used || it.is_unconfirmed) {
@@ -143,6 +144,7 @@ impl Marathon {
             self.queue_begins(now, &app);
             self.await_home(now, &instance);
         }
+        self.keep_orders.keep(&instance);
         self.watch_launch(now, &instance);
         if instance.condition() == Condition::Running {
             self.watch_health(now, &instance);

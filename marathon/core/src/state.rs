@@ -42,7 +42,7 @@ use crate::secrets::SecretUse;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
 use crate::view::{TaskFailure, VersionsOfApp, View};
-use crate::volumes::{NamedVolumes, Overdue, Releases, Returning};
+use crate::volumes::{KeepOrders, NamedVolumes, Overdue, Releases, Returning};
 
 /// The records and effects of a batch.
 pub(crate) type Out = Outputs<Record, Effect>;
@@ -74,6 +74,7 @@ pub struct Marathon {
     /// When the last instance with data was retired.
     pub(crate) last_retirement: Timestamp,
     pub(crate) returning: Returning,
+    pub(crate) keep_orders: KeepOrders,
     pub(crate) vacancies: Vacancies,
     pub(crate) placer: Placer,
     pub(crate) demand: ReportedDemand,
@@ -142,6 +143,7 @@ impl Marathon {
             volume_facts: VolumeFacts::default(),
             last_retirement: Timestamp::from_nanos(0),
             returning: Returning::default(),
+            keep_orders: KeepOrders::default(),
             vacancies: Vacancies::default(),
             placer: Placer::default(),
             demand: ReportedDemand::default(),

@@ -122,9 +122,9 @@ pub(crate) async fn tasks(api: &Api, request: &Request, id: &str) -> Result<Repl
     let view = api.view_of_app(id).await?;
     let app = known_app(api, &view, &request.caller, id)?;
     let instances = view.serving_instances_of(&app.id);
-    Ok(Reply::ok(&Tasks {
-        tasks: instances.filter_map(|instance| TaskView::new(instance)).collect(),
-    }))
+    let asks_for_state = request.query.filled("state") == Some("true");
+    let shown = if asks_for_state { TaskView::with_state } else { TaskView::new };
+    Ok(Reply::ok(&Tasks { tasks: instances.filter_map(|instance| shown(instance)).collect() }))
 }
 
 /// GET `/v2/apps/{group}/*/tasks`

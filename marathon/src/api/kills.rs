@@ -67,7 +67,7 @@ pub(crate) async fn one(
     if done.change.is_some() {
         return Ok(shown(&done));
     }
-    let killed = done.instances.iter().find_map(|instance| TaskView::new(instance));
+    let killed = done.instances.iter().find_map(|instance| TaskView::with_state(instance));
     killed.map(|task| Reply::ok(&KilledOne { task })).ok_or_else(unknown)
 }
 
@@ -110,7 +110,7 @@ fn shown(done: &KillDone) -> Reply {
     match &done.change {
         Some(change) => deployed(StatusCode::OK, change),
         None => {
-            let tasks = done.instances.iter().filter_map(|instance| TaskView::new(instance));
+            let tasks = done.instances.iter().filter_map(|instance| TaskView::with_state(instance));
             Reply::ok(&Killed { tasks: tasks.collect() })
         }
     }

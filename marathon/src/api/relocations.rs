@@ -1,6 +1,7 @@
 //! `/v2/relocations`: where instances could run if their named volumes left an agent.
 
 use meros_api::apps::{Relocation, Relocations};
+use meros_marathon_core::path_id::PathId;
 use meros_proto::ids::AgentId;
 use meros_service::http::{ApiError, Reply, Request};
 
@@ -11,7 +12,13 @@ use super::context::Api;
 pub(crate) async fn find(api: &Api, request: &Request) -> Result<Reply, ApiError> {
     let agent = request.query.filled("agent").and_then(|it| AgentId::parse(it).ok());
     let missing = || ApiError::not_found("'agent' must be the id of an agent".to_owned());
-    let all = api.relocations(agent.ok_or_else(missing)?).await?;
+    let agent = agent.ok_or_else(missing)?;
+    let (all, view) = (api.relocations(agent.clone()).await?, api.view().await?);
+    let stays = |app: &&PathId| {
+        let mut hosts = view.instances_of(app).filter_map(|instance| instance.state_host.as_ref());
+        hosts.any(|host| host.id == agent) && sees(api, &request.caller, app)
+    };
+    let staying = view.root.apps.keys().filter(stays).map(PathId::to_string).collect();
     let shown =
         all.iter().filter(|it| sees(api, &request.caller, &it.spec.id)).map(|it| Relocation {
             app_id: it.spec.id.to_string(),
@@ -22,5 +29,5 @@ pub(crate) async fn find(api: &Api, request: &Request) -> Result<Reply, ApiError
             mem: it.spec.mem,
             agents: it.agents.iter().map(AgentId::to_string).collect(),
         });
-    Ok(Reply::ok(&Relocations { relocations: Vec::from_iter(shown) }))
+    Ok(Reply::ok(&Relocations { relocations: Vec::from_iter(shown), staying }))
 }

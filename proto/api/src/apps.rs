@@ -172,6 +172,8 @@ pub struct Rollback {
 #[serde(default)]
 pub struct Relocations {
     pub relocations: Vec<Relocation>,
+    /// The apps and pods with an instance that can't leave the agent, because its state is there.
+    pub staying: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

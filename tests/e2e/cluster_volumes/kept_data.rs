@@ -55,7 +55,7 @@ async fn postgres_without_a_named_volume_has_its_table_after_a_crash() {
         let app = json!({
             "id": id, "mem": 256, "env": {"POSTGRES_PASSWORD": "example", "PGPASSWORD": "example"},
             "container": {"type": kind, "docker": {"image": "postgres"}, "portMappings": []},
-            "networks": [{"mode": "container/bridge"}],
+            "networks": [{"mode": "container/bridge"}], "labels": {"MEROS_STATELESS": "true"},
         });
         deploy(&marathon.api, &app).await;
         sql("create table t as select 42").await;

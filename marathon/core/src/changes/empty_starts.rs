@@ -1,9 +1,12 @@
 //! Finds the changes after which an app starts without files that it has now.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use super::volumes::state::hidden_paths;
 use crate::apps::RunSpec;
 use crate::deployment::Plan;
+use crate::instances::Instance;
 use crate::output::EmptyStart;
 use crate::state::Marathon;
 
@@ -24,7 +27,14 @@ impl Marathon {
         for (app, change) in &plan.affected {
             let (Some(old), Some(new)) = (&change.before, &change.after) else { continue };
             let ends_all = old.revision() != new.revision() || new.instances == 0;
-            if ends_all && self.instances.of(app).any(|it| it.image_home.is_some()) {
+            let loses_files = |instance: &Arc<Instance>| match instance.has_state() {
+                true => new.is_stateless() || hidden_paths(instance, new).next().is_some(),
+                false if old.keeps_files() => instance.image_home.is_some(),
+                false => !old.is_stateless() && instance.has_image_data(&instance.spec),
+            };
+            if ends_all
+                && self.instances.of(app).filter(|it| it.image_home.is_some()).any(loses_files)
+            {
                 let app = app.clone();
                 match old.keeps_files() {
                     // Under Docker, too, a changed service is a new container.

@@ -13,6 +13,7 @@ use crate::instances::InstanceId;
 use crate::output::{ChangeError, Violation};
 use crate::path_id::PathId;
 use crate::state::Marathon;
+use crate::volumes::state;
 
 impl Marathon {
     /// Deals the app's instances out to `agents` in turns, as far as its constraints allow. An instance
@@ -24,7 +25,7 @@ impl Marathon {
     ) -> Result<Vec<InstanceId>, ChangeError> {
         let spec = &self.root.apps[app];
         let refuse = |why| Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
-        if spec.global || spec.is_bound_by_volumes() {
+        if spec.global || spec.is_bound_by_volumes() || state::has_any(self, app) {
             return refuse("its instances are bound to their agents");
         }
         if spec.keeps_files() {

@@ -1,5 +1,7 @@
 //! What a change of the root means for the data of its apps.
 
+pub(super) mod state;
+
 use meros_proto::ids::AgentId;
 
 use super::Draft;
@@ -29,7 +31,7 @@ impl Marathon {
                 return Err(ChangeError::Invalid(vec![Violation::new(path, why)]));
             }
         }
-        Ok(())
+        state::validate(self, draft)
     }
 
     /// Names an agent that has the volume of a running instance of `old`, and that the constraints of `new` exclude.

@@ -54,6 +54,7 @@ fn is_replaceable(instance: &Instance) -> bool {
         && !spec.global
         && spec.volumes().is_empty()
         && instance.image_home.is_none()
+        && !instance.has_state()
         && instance.number().is_none()
         && instance.task.is_some()
 }

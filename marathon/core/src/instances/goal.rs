@@ -16,6 +16,7 @@ use crate::path_id::PathId;
 use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
+use crate::volumes::state;
 
 /// From this many launches or kills on, states that a new leader can find out again aren't stored.
 pub(super) const BULK_MIN: u64 = 200;
@@ -36,7 +37,7 @@ impl Marathon {
         }
         self.queue_begins(now, &spec.id);
         let mut slots = slots::vacant(spec, wanted, self.instances.of(&spec.id));
-        let count = if spec.is_resident() {
+        let count = if spec.is_resident() || state::has_any(self, &spec.id) {
             self.reuse_volumes(now, spec, (count, wanted), &mut slots, out)
         } else {
             count
@@ -70,6 +71,7 @@ impl Marathon {
             slot: None,
             reservation: None,
             image_home: None,
+            state_host: None,
             leaving: None,
         }
     }
@@ -132,7 +134,7 @@ impl Marathon {
             self.save(
                 Arc::new(Instance {
                     goal: Goal::Stopped,
-                    image_home: None,
+                    image_home: instance.image_home.clone().filter(|_| instance.has_state()),
                     end: None,
                     attempts: Attempts::default(),
                     since,
@@ -186,9 +188,11 @@ impl Marathon {
     }
 
     fn index(&mut self, instance: Arc<Instance>) {
-        if !instance.is_scheduled() {
-            self.stop_awaiting_home(&instance.id);
+        match instance.is_scheduled() {
+            true => self.returning.add_if_tied(&instance),
+            false => self.stop_awaiting_home(&instance.id),
         }
+        self.keep_orders.keep(&instance);
         self.mark(instance.id.app());
         self.instances.put(instance);
     }
@@ -266,6 +270,7 @@ impl Marathon {
         self.stop_watching_health(&instance);
         self.retire_checks(now, id.app(), out);
         self.release_volumes(now, &instance, out);
+        self.keep_orders.release(&instance);
         out.persist(Record::InstanceGone(instance));
     }
 }

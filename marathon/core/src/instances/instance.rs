@@ -43,6 +43,8 @@ pub struct Instance {
     pub reservation: Option<Reservation>,
     /// Where the volumes of its image are.
     pub image_home: Option<ImageHome>,
+    /// The agent that has its state: files in those volumes or in host paths, which have to last.
+    pub state_host: Option<Arc<Agent>>,
     /// Set while its task is to be replaced for a drain, rebalancing or preemption.
     pub leaving: Option<Leaving>,
 }
@@ -202,7 +204,7 @@ impl Instance {
 
     /// Whether it is parked once it has stopped, instead of being forgotten.
     pub(crate) fn is_kept_when_stopped(&self) -> bool {
-        self.has_data() || self.number().is_some()
+        self.has_data() || self.has_state() || self.number().is_some()
     }
 
     /// Whether it only keeps its volumes or its number.

@@ -191,7 +191,8 @@ impl Marathon {
                     .filter_map(|task| {
                         let id = InstanceId::of_task(task.as_str())?;
                         let instance = self.instances.get(&id)?;
-                        (instance.agent().is_some() && id.task(instance.incarnation) == *task)
+                        ((instance.agent().is_some() || instance.has_state())
+                            && id.task(instance.incarnation) == *task)
                             .then(|| Arc::clone(instance))
                     })
                     .collect())
@@ -201,7 +202,7 @@ impl Marathon {
                     return Err(ChangeError::AppNotFound(app.clone()));
                 }
                 let meant = self.instances.of(app).filter(|instance| {
-                    instance.agent().is_some_and(|agent| {
+                    instance.agent().or(instance.state_host.as_deref()).is_some_and(|agent| {
                         host.as_ref().is_none_or(|host| agent.hostname == *host)
                     })
                 });

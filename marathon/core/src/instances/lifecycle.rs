@@ -26,6 +26,7 @@ use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
 use crate::view::TaskFailure;
+use crate::volumes::state;
 
 impl Marathon {
     /// Takes in news of a task, and acknowledges it.
@@ -35,7 +36,9 @@ impl Marathon {
         let instance = id.as_ref().and_then(|id| self.instances.get(id)).map(Arc::clone);
         let condition = match condition {
             // The master has forgotten the agent, which doesn't mean that the task has ended.
-            Condition::Unknown if instance.as_ref().is_some_and(|it| it.number().is_some()) => {
+            Condition::Unknown
+                if instance.as_ref().is_some_and(|it| it.number().is_some() || it.has_state()) =>
+            {
                 Condition::Unreachable
             }
             other => other,
@@ -100,8 +103,8 @@ impl Marathon {
         out: &mut Out,
     ) {
         let mut moved = Instance::clone(instance);
-        if update.has_image_volumes {
-            moved.note_image_volumes();
+        if let Some(reported) = &update.image_volumes {
+            moved.note_image_volumes(reported);
         }
         let mut task = task.clone();
         task.condition = condition;
@@ -121,8 +124,11 @@ impl Marathon {
             let begun = RunTime::counted(now.mono, Duration::ZERO);
             task.run_time = task.run_time.or(Some(begun));
         }
+        // The task may end before its app is reviewed.
+        moved.task.iter_mut().for_each(|known| known.started_at = task.started_at);
+        moved.state_host = state::new_host(self, &moved).or(moved.state_host.take());
         // Parked instances return in the order of their retirement, however long each took to stop.
-        if moved.goal != Goal::Stopped || !moved.has_data() {
+        if moved.goal != Goal::Stopped || !(moved.has_data() || moved.has_state()) {
             moved.since = now.wall;
         }
 
@@ -144,7 +150,7 @@ impl Marathon {
             _ => {
                 moved.task = Some(task);
                 let moved = Arc::new(moved);
-                match self.needs_no_record(instance, condition) && !update.has_image_volumes {
+                match self.needs_no_record(instance, condition) && update.image_volumes.is_none() {
                     true => self.note(now, &moved, out),
                     false => self.store(now, &moved, out),
                 }

@@ -60,6 +60,7 @@ pub(crate) mod tests {
             task: None,
             reservation: None,
             image_home: None,
+            state_host: None,
             leaving: None,
             end: None,
             ended_on: None,

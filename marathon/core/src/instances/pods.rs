@@ -32,8 +32,8 @@ impl Marathon {
         }
         self.publish_status(now, instance, &task, update, out);
         let mut instance = Instance { task: Some(task.clone()), ..instance.clone() };
-        if update.has_image_volumes {
-            instance.note_image_volumes();
+        if let Some(reported) = &update.image_volumes {
+            instance.note_image_volumes(reported);
         }
         let instance = Arc::new(instance);
         self.save(Arc::clone(&instance), out);

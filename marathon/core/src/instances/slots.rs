@@ -36,7 +36,7 @@ pub(crate) fn vacant<'a>(
     for (instance, slot) in others.filter_map(|it| Some((it, it.slot?))) {
         let hold = match instance.counts() {
             // It keeps its number with its data.
-            _ if instance.reservation.is_some() => Hold::Taken,
+            _ if instance.reservation.is_some() || instance.has_state() => Hold::Taken,
             false if slot > wanted => Hold::Beyond,
             false => Hold::Ending,
             true if instance.spec.revision() != spec.revision() => Hold::Outdated,

@@ -30,6 +30,8 @@ pub(crate) struct Tally {
     pub(crate) stopping: usize,
     /// Those that only keep their volumes.
     pub(crate) parked: usize,
+    /// Those that are tied to the agents with their state.
+    pub(crate) with_state: usize,
 }
 
 impl Tally {
@@ -54,6 +56,7 @@ impl Tally {
             ending: usize::from(ends && !(is_cut_off && is_awaited)),
             stopping: usize::from(ends && !is_cut_off),
             parked: usize::from(instance.is_parked()),
+            with_state: usize::from(instance.has_state()),
         }
     }
 }
@@ -80,6 +83,7 @@ impl AddAssign for Tally {
         self.ending += other.ending;
         self.stopping += other.stopping;
         self.parked += other.parked;
+        self.with_state += other.with_state;
     }
 }
 
@@ -97,5 +101,6 @@ impl SubAssign for Tally {
         self.ending -= other.ending;
         self.stopping -= other.stopping;
         self.parked -= other.parked;
+        self.with_state -= other.with_state;
     }
 }

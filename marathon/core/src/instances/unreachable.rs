@@ -18,7 +18,9 @@ impl Marathon {
     /// monotonic one does, so that a clock that is set doesn't hasten anything.
     pub(crate) fn watch_unreachable(&mut self, now: Now, instance: &Instance) {
         let since = instance.task.as_ref().and_then(|task| task.unreachable_since);
-        let may_run_twice = instance.number().is_none() && !instance.spec.has_named_volumes();
+        let may_run_twice = instance.number().is_none()
+            && !instance.has_state()
+            && !instance.spec.has_named_volumes();
         let (Some(since), UnreachableStrategy::After { inactive, expunge }) =
             (since.filter(|_| may_run_twice), instance.spec.unreachable)
         else {

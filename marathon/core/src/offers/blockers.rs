@@ -12,6 +12,7 @@ use super::vacancies::Cause;
 use crate::apps::RunSpec;
 use crate::path_id::PathId;
 use crate::state::Marathon;
+use crate::volumes::state;
 
 /// The number of blockers that are shown for an app.
 const BLOCKERS_MAX: usize = 100;
@@ -97,11 +98,13 @@ impl fmt::Display for Blocker {
 
 impl Marathon {
     pub(crate) fn blockers(&self, now: Now, spec: &RunSpec) -> Vec<Blocker> {
-        let waiting = self.instances.waiting(&spec.id).filter(|_| spec.is_resident());
+        let may_have_data = spec.is_resident() || state::has_any(self, &spec.id);
+        let waiting = self.instances.waiting(&spec.id).filter(|_| may_have_data);
         let waiting = waiting.into_iter().flat_map(|all| all.values().flatten());
         let volumes = waiting.filter_map(|id| {
-            let instance = self.instances.get(id).filter(|instance| instance.has_data())?;
-            let agent = instance.agent()?.clone();
+            let instance = self.instances.get(id)?;
+            let with_volumes = instance.agent().filter(|_| instance.has_data());
+            let agent = with_volumes.or(instance.state_host.as_deref())?.clone();
             let state = self.agent_state(&agent.id);
             let is_restarting = now.wall < instance.since + RESTART_TIME
                 || self.queue.delays().holds(now.mono, &instance.spec);

@@ -135,7 +135,9 @@ impl Marathon {
     ) {
         instance.incarnation += 1;
         instance.since = now.wall;
-        instance.image_home.take_if(|it| it.agent != open.offer.agent.id);
+        // Its reservation may have led it to a new agent on its host, which has the files too.
+        let is_tied = instance.has_state();
+        instance.image_home.take_if(|it| !is_tied && it.agent != open.offer.agent.id);
         let Instance { id, spec, incarnation, .. } = &instance;
         let agent = self.instances.shared(&open.offer.agent);
         let mut task = Task::new(id.task(*incarnation), agent, taken.ports, now.wall);

@@ -18,6 +18,7 @@ use crate::connection::Change;
 use crate::instances::{Condition, InstanceId, victims};
 use crate::path_id::PathId;
 use crate::state::Marathon;
+use crate::volumes::state;
 
 /// The uneven apps that wait for room.
 #[derive(Debug, Default)]
@@ -46,7 +47,10 @@ impl Marathon {
     pub fn instance_to_move(&mut self, now: Now, app: &PathId) -> Option<InstanceId> {
         let before = self.placer.moves.0.remove(app);
         let spec = Arc::clone(self.root.apps.get(app)?);
-        let is_bound = spec.global || spec.is_bound_by_volumes() || spec.keeps_files();
+        let is_bound = spec.global
+            || spec.is_bound_by_volumes()
+            || spec.keeps_files()
+            || state::has_any(self, app);
         if is_bound || spec.placement.strategy == Strategy::Pack {
             return None;
         }

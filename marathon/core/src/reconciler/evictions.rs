@@ -24,6 +24,7 @@ use crate::instances::{Goal, Instance, InstanceId};
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
+use crate::volumes::state;
 
 /// A successor without checks is up as soon as it runs, so it needs time in which it can fail.
 const WATCHED_FOR: Duration = Duration::from_secs(3);
@@ -144,7 +145,7 @@ impl Marathon {
     ) -> Result<(), Wait> {
         let instance = self.instances.get(id).filter(|it| it.task.is_some()).ok_or(Wait::NoTask)?;
         if reason == Reason::Rebalance {
-            if instance.spec.global || instance.spec.is_bound_by_volumes() {
+            if instance.spec.global || instance.spec.is_bound_by_volumes() || instance.has_state() {
                 return Err(Wait::Bound);
             }
             if self.is_between_revisions(id.app()) {
@@ -237,6 +238,10 @@ impl Marathon {
         let census = self.census(target);
         let mut room = self.room(target, &census).for_successors();
         let mut budget = self.availability(target, true);
+        if target.budget.is_none() && state::has_any(self, app) {
+            // Like any app that stops first, it spares one instance by default.
+            budget.required = budget.required.min((target.instances as usize).saturating_sub(1));
+        }
         let busy = if target.global { self.agents_being_left() } else { BTreeSet::new() };
 
         let mut waits = BTreeMap::new();
@@ -304,7 +309,8 @@ impl Marathon {
         if !self.is_needed(instance, target) {
             return Ok(());
         }
-        let stops_first = target.stops_first() || instance.spec.has_exclusive_volumes();
+        let stops_first =
+            target.stops_first() || instance.spec.has_exclusive_volumes() || instance.has_state();
         if stops_first || successor.is_some_and(|it| health::is_up(it)) {
             return budget.spend(instance);
         }

@@ -9,6 +9,7 @@ use super::allowance::Allowance;
 use super::census::Among;
 use crate::apps::RunSpec;
 use crate::state::{Marathon, Out};
+use crate::volumes::state;
 
 impl Marathon {
     /// Done when all instances are up or have given up, and no others are left.
@@ -90,7 +91,7 @@ impl Marathon {
         allowance: Allowance,
         out: &mut Out,
     ) {
-        if target.is_resident() && allowance.is_final {
+        if (target.is_resident() || state::has_any(self, &target.id)) && allowance.is_final {
             let surplus = self.census(target).all().counted.saturating_sub(allowance.total);
             self.trim(now, target, Among::All, (surplus, usize::MAX), out);
         }

@@ -18,6 +18,7 @@ use crate::instances::{Condition, Instance, InstanceId};
 use crate::reserves::NOTE_BYTES_MAX;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
+use crate::volumes::state;
 
 /// How long an update waits for the namespaces before it is looked at again.
 const RULES_WAIT: Duration = Duration::from_secs(1);
@@ -141,6 +142,10 @@ impl Marathon {
             resident: target.has_exclusive_volumes(),
         };
         let strategy = self.strategy_for_volumes(target, revisions.strategy(target));
+        let strategy = match state::has_any(self, &target.id) {
+            true => state::stopping_first(strategy, total),
+            false => strategy,
+        };
         let mut bounds = Bounds::of(&strategy, situation);
         bounds.max_capacity = bounds.max_capacity.max(stage.allowance.most());
         // The one instance beyond the capacity is only for taking an old one's place.
@@ -249,7 +254,9 @@ impl Marathon {
                 return true;
             }
         }
-        let can_move = !successor.global && !successor.is_bound_by_volumes();
+        let can_move = !successor.global
+            && !successor.is_bound_by_volumes()
+            && !state::has_any(self, &successor.id);
         let runs_elsewhere =
             can_move && self.instances.tally(&successor.id, successor.revision()..).up > 0;
         match self.reconciler.fetches.check(

@@ -32,6 +32,7 @@ pub(crate) struct StoredInstance {
     pub(crate) slot: Option<u32>,
     pub(crate) reservation: Option<Reservation>,
     pub(crate) image_home: Option<ImageHome>,
+    pub(crate) state_host: Option<Agent>,
     pub(crate) leaving: Option<Leaving>,
 }
 
@@ -69,6 +70,12 @@ pub(super) struct InstanceBody {
     /// The agent with the volumes of its image, and their first and last incarnation. Earlier releases pass over it.
     #[serde(skip_serializing_if = "Option::is_none")]
     image_home: Option<(String, u32, u32)>,
+    /// The paths of those volumes. Earlier releases pass over it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    image_paths: Option<Vec<String>>,
+    /// It is set only once no earlier release can lead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state_host: Option<AgentBody>,
     /// Why it is being replaced, and by which instance. Earlier releases pass over it.
     #[serde(skip_serializing_if = "Option::is_none")]
     leaving: Option<(Reason, Option<String>)>,
@@ -132,6 +139,8 @@ impl InstanceBody {
                 .image_home
                 .as_ref()
                 .map(|it| (it.agent.to_string(), it.first, it.last)),
+            image_paths: instance.image_home.as_ref().and_then(|home| home.paths.clone()),
+            state_host: instance.state_host.as_deref().map(AgentBody::of),
             leaving: instance
                 .leaving
                 .as_ref()
@@ -154,7 +163,12 @@ impl InstanceBody {
             })
             .transpose()?;
         let image_home = self.image_home.map(|(agent, first, last)| {
-            AgentId::parse(&agent).map(|agent| ImageHome { agent, first, last })
+            AgentId::parse(&agent).map(|agent| ImageHome {
+                agent,
+                first,
+                last,
+                paths: self.image_paths,
+            })
         });
         let (count, times) = self.attempts.unwrap_or_default();
         let times = times.into_iter().map(Timestamp::from_nanos).collect();
@@ -171,6 +185,7 @@ impl InstanceBody {
             slot: self.slot,
             reservation,
             image_home: image_home.transpose()?,
+            state_host: self.state_host.map(AgentBody::read).transpose()?,
             leaving: self.leaving.map(|(reason, successor)| Leaving {
                 reason,
                 successor: successor.as_deref().and_then(InstanceId::parse),

@@ -10,10 +10,11 @@
 //! because a restored backup may just have forgotten them. An [`Adoption`] takes them back.
 //!
 //! The volumes of the cluster belong to no instance, and Marathon never destroys one: see `named`,
-//! `remembered` and `writers`.
+//! `remembered` and `writers`. For data in an image's `VOLUME` or in a host path, see `state`.
 
 mod adoption;
 mod disks;
+mod keep_orders;
 mod named;
 mod of_images;
 mod operations;
@@ -22,9 +23,11 @@ mod releases;
 mod remembered;
 mod reservations;
 mod retirement;
+pub(crate) mod state;
 mod writers;
 
 pub use adoption::Adoption;
+pub(crate) use keep_orders::KeepOrders;
 pub(crate) use named::NamedVolumes;
 pub use of_images::ImageHome;
 pub(crate) use of_images::Returning;

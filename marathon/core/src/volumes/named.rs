@@ -85,6 +85,11 @@ impl Marathon {
         for instance in self.unplaced(spec).take(distinct) {
             let home = match self.volume_place(instance) {
                 VolumePlace::Anywhere => self.returning.home(&instance.id).cloned(),
+                VolumePlace::Only(home)
+                    if instance.state_host.as_ref().is_some_and(|host| host.id != home.agent) =>
+                {
+                    continue;
+                }
                 VolumePlace::Only(home) => Some(home.agent),
                 // Its last task had these volumes at its home.
                 VolumePlace::Among(needs) => match self.returning.home(&instance.id) {

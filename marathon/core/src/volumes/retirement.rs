@@ -13,7 +13,7 @@ use crate::state::Marathon;
 impl Marathon {
     /// The `since` of an instance that is being retired.
     pub(crate) fn time_of_retirement(&mut self, now: Now, instance: &Instance) -> Timestamp {
-        if !instance.has_data() {
+        if !instance.has_data() && !instance.has_state() {
             return now.wall;
         }
         self.last_retirement = now.wall.max(self.last_retirement + Duration::from_nanos(1));

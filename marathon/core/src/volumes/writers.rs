@@ -66,7 +66,7 @@ impl RunSpec {
     }
 
     /// The most instances that it may get.
-    fn instances_max(&self) -> u32 {
+    pub(crate) fn instances_max(&self) -> u32 {
         self.active_autoscale().map_or(self.instances, |it| it.max.max(self.instances))
     }
 }

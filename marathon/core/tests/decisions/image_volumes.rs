@@ -1,5 +1,7 @@
 //! An instance restarts on the agent that keeps the volumes of its image, unless that takes too long.
 
+mod state;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -11,9 +13,21 @@ use meros_service_core::AgentState::{Active, Unreachable};
 use crate::containers::docker;
 use crate::world::{World, app, task_of};
 
-/// Agents report such volumes for the tasks of this app.
-pub(crate) const NAME: &str = "with-volume";
+/// Agents report such volumes for the tasks of apps whose names begin with this.
+const NAME: &str = "with-volume";
 const ID: &str = "/with-volume";
+
+/// What an agent says of the volumes of the task with this id.
+pub(crate) fn reported(task: &str) -> Option<String> {
+    let paths = match task.strip_prefix(NAME)?.split('.').next()? {
+        "-postgres" => "/var/lib/postgresql/data:/run/postgresql",
+        "-cache" => "/tmp:/var/cache/notes",
+        // Agents of release 0.4.0 name no paths.
+        "-unnamed" => "true",
+        _ => "/data",
+    };
+    Some(paths.to_owned())
+}
 
 fn cluster(id: &str, instances: u32) -> World {
     let mut world = World::with_feed(1, 2);

@@ -214,7 +214,10 @@ impl Master {
             }
             Call::Suppress { .. } => self.suppressed = true,
             Call::ChangeRoles { .. } => {}
-            Call::Extension(_) | Call::Claim(_) | Call::RunCommand { .. } => {}
+            Call::Extension(_)
+            | Call::Claim(_)
+            | Call::RunCommand { .. }
+            | Call::KeepVolumes { .. } => {}
             Call::ReportReadiness { tasks } => self.readiness.extend(tasks.iter().cloned()),
             Call::Operate { .. } => panic!("tests/sim has pods and volumes, with the real master"),
             Call::Reconcile { tasks } => self.reconcile(tasks),
@@ -495,8 +498,8 @@ impl Master {
                 reason,
                 healthy,
                 uuid,
-                has_image_volumes: state == TaskState::TaskRunning
-                    && id.as_str().starts_with(crate::image_volumes::NAME),
+                image_volumes: crate::image_volumes::reported(id.as_str())
+                    .filter(|_| state == TaskState::TaskRunning),
                 ..update
             })));
         }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use meros_marathon_core::health::HealthRecord;
-use meros_marathon_core::instances::{Condition, Instance, IpAddress};
+use meros_marathon_core::instances::{Agent, Condition, Instance, IpAddress};
 use meros_marathon_core::path_id::PathId;
 use meros_marathon_core::version::Version;
 use meros_proto::time::Timestamp;
@@ -52,10 +52,19 @@ impl<'a> TaskView<'a> {
     /// The task of `instance`. One that waits for an offer has none, unless it has data: then its
     /// ended task stands for the volumes, so that they can be found and wiped.
     pub(crate) fn new(instance: &'a Instance) -> Option<Self> {
+        let agent = instance.agent().filter(|_| instance.task.is_some() || instance.has_data())?;
+        Some(Self::on(instance, agent))
+    }
+
+    /// The same, but an ended task also stands for state. Marathon's own clients don't expect such tasks.
+    pub(crate) fn with_state(instance: &'a Instance) -> Option<Self> {
+        Self::new(instance).or_else(|| Some(Self::on(instance, instance.state_host.as_ref()?)))
+    }
+
+    fn on(instance: &'a Instance, agent: &'a Agent) -> Self {
         let task = instance.task.as_ref();
-        let agent = instance.agent().filter(|_| task.is_some() || instance.has_data())?;
         let health = task.into_iter().flat_map(|task| &task.health);
-        Some(Self {
+        Self {
             id: task.map_or_else(
                 || instance.id.task(instance.incarnation).to_string().into(),
                 |task| task.id.as_str().into(),
@@ -84,7 +93,7 @@ impl<'a> TaskView<'a> {
             zone: agent.zone.as_deref(),
             role: &instance.spec.role,
             number: None,
-        })
+        }
     }
 
     /// The same with its number in an ordered app.

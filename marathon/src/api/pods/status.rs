@@ -42,7 +42,8 @@ fn state(instance: &Instance) -> &'static str {
 
 /// An instance that has no agent yet isn't shown.
 fn of_instance(instance: &Instance, now: Timestamp) -> Option<Value> {
-    let (agent, spec, task) = (instance.agent()?, &instance.spec, instance.task.as_ref());
+    let agent = instance.agent().or(instance.state_host.as_deref())?;
+    let (spec, task) = (&instance.spec, instance.task.as_ref());
     let own = spec.executor_resources.unwrap_or_default();
     let add = |[cpus, mem, disk]: [f64; 3], it: &PodContainer| {
         [cpus + it.task.cpus, mem + it.task.mem, disk + it.task.disk]

@@ -137,7 +137,10 @@ fn drain_question(cx: &Context, id: &AgentId, name: &str) -> String {
     });
     let names = Vec::from_iter(BTreeSet::from_iter(keeping.map(hosts::name_of))).join(", ");
     if !names.is_empty() {
-        question += &format!(" What {names} have written outside named volumes is discarded.");
+        question += &format!(
+            " There are files of {names} outside named volumes. An app of one instance, an ordered app and a \
+             database keep those in a VOLUME, and stop until you reactivate the host. Other files are discarded."
+        );
     }
     question
 }

@@ -319,7 +319,11 @@ impl Marathon {
     /// Forgets the stopped instances beyond the size that have no data to keep.
     fn forget_parked(&mut self, review: &Review<'_>, out: &mut Out) {
         for found in review.instances.range(review.size..).map(|(_, it)| it) {
-            if self.instances.get(&found.id).is_some_and(|it| it.is_parked() && !it.has_data()) {
+            if self
+                .instances
+                .get(&found.id)
+                .is_some_and(|it| it.is_parked() && !it.has_data() && !it.has_state())
+            {
                 self.expunge(review.now, &found.id, out);
             }
         }

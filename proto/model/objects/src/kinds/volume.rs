@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::{Key, Kind, Object, Spec, Table};
 
 pub use meros_volumes::csi;
-pub use meros_volumes::{Mode, Writer, WriterReport, Writing, accept_command};
+pub use meros_volumes::{Mode, Writer, WriterReport, Writing, accept_command, expected_database};
 
 impl Spec for Volume {
     const KIND: Kind = Kind {

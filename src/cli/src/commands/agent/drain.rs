@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meros_api::agents::{CancelDrain, Drains, StartDrain};
+use meros_api::apps::Relocations;
 use meros_cli_objects::volume::{self, Evacuation};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::outage::outlast;
+use meros_cli_shared::client::session::encoded;
 use meros_cli_shared::cluster::agents::{Agent, Agents, State, naming};
 use meros_cli_shared::cluster::reservations;
 use meros_cli_shared::cluster::tasks::{Task, Tasks, app_of};
@@ -105,7 +107,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
         confirm_last_agent(&agent, &others, flags.which.confirmation)?;
     }
     if agent.state() != State::Draining {
-        confirm_loss_of_files(&master, &agent, flags.which.confirmation).await?;
+        confirm_loss_of_files(&master, &agent, &flags).await?;
     }
     let evacuation = match flags.move_volumes {
         true => Evacuation::prepare(&flags.which.cluster, &agent, flags.keep).await?,
@@ -199,16 +201,31 @@ fn confirm_last_agent(
     })
 }
 
-/// Asks before tasks are replaced whose files outside named volumes would have outlasted a restart.
-async fn confirm_loss_of_files(
-    master: &Api,
-    agent: &Agent,
-    confirmation: Confirmation,
-) -> Result<(), Failure> {
+/// Asks before tasks are replaced whose files outside named volumes would have outlasted a restart. Names the apps
+/// that wait for the agent instead.
+async fn confirm_loss_of_files(master: &Api, agent: &Agent, flags: &Flags) -> Result<(), Failure> {
+    let (confirmation, path) =
+        (flags.which.confirmation, format!("/v2/relocations?agent={}", encoded(&agent.id)));
+    // Without Marathon's answer, the question is asked about its apps too.
+    let answer = Api::marathon(&flags.which.cluster.marathon).get::<Relocations>(&path).await;
+    let staying = answer.unwrap_or_default().staying;
+    if !staying.is_empty() {
+        let (names, host) = (escape(&staying.join(", ")).to_string(), escape(&agent.hostname));
+        match flags.gone {
+            true => confirmation.ask_or_warn(&format!(
+                "the data of {names} stays on {host}, which is given up with --gone"
+            ))?,
+            false => errln!(
+                "warning: the data of {names} stays on {host}, so their instances there stop until \
+                 `meros agent reactivate`"
+            ),
+        }
+    }
     let all = Tasks::of(master).await?.tasks;
     let here = all.iter().filter(|it| it.slave_id == agent.id && !it.has_ended());
     let name = |task: &Task| app_of(&task.id).unwrap_or_else(|| task.name.clone());
-    let names = BTreeSet::from_iter(here.filter(|it| it.has_kept_files()).map(name));
+    let mut names = BTreeSet::from_iter(here.filter(|it| it.has_kept_files()).map(name));
+    names.retain(|name| !staying.contains(name));
     if names.is_empty() {
         return Ok(());
     }

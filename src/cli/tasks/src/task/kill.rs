@@ -24,7 +24,7 @@ pub struct Flags {
     /// Lower the number of instances, so that they aren't replaced
     #[arg(long)]
     scale: bool,
-    /// Delete the data in their persistent volumes, so that their successors may start on any agent
+    /// Delete the data in their persistent volumes and their images' VOLUMEs, so that their successors may start on any agent
     #[arg(long, conflicts_with = "scale")]
     wipe: bool,
     /// With --scale: override running deployments
@@ -65,7 +65,9 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     }
     if flags.wipe {
         let names = Vec::from_iter(victims.iter().map(|it| shown_id(&it.id))).join(", ");
-        let concern = format!("this deletes the data in the persistent volumes of {names}");
+        let concern = format!(
+            "this deletes the data in the persistent volumes of {names}, and in the VOLUMEs of their images"
+        );
         flags.confirmation.ask_or_warn(&concern)?;
     }
     for task in of_jobs {
@@ -101,7 +103,8 @@ async fn find(marathon: &Api, name: &str, flags: &Flags) -> Result<Vec<Victim>, 
                 "agentHostname",
             ),
             _ => {
-                (marathon.get::<Value>(&(member.path() + "/tasks")).await?["tasks"].take(), "host")
+                let path = format!("{}/tasks?state={}", member.path(), flags.wipe);
+                (marathon.get::<Value>(&path).await?["tasks"].take(), "host")
             }
         };
         for it in

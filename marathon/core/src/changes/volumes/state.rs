@@ -1,0 +1,76 @@
+//! Refuses the changes after which an instance could not go on with its state.
+
+use crate::apps::RunSpec;
+use crate::changes::Draft;
+use crate::instances::Instance;
+use crate::output::{ChangeError, Violation};
+use crate::state::Marathon;
+use crate::volumes::state;
+
+/// Undoing a deployment is always possible.
+pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeError> {
+    let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
+    for new in put.filter(|new| draft.undoes.is_none() && state::has_any(marathon, &new.id)) {
+        let is_changed = marathon.root.apps.get(&new.id).is_none_or(|old| old.config_differs(new));
+        if !is_changed || new.is_stateless() {
+            continue;
+        }
+        let mut staying = marathon.instances.of(&new.id).filter(|instance| {
+            instance.number().is_none_or(|number| number < new.instances.max(1))
+        });
+        if let Some((path, why)) = staying.find_map(|instance| obstacle(marathon, instance, new)) {
+            let why = format!("{why}. To give its files up, add the label MEROS_STATELESS=true");
+            return Err(ChangeError::Invalid(vec![Violation::new(path, why)]));
+        }
+    }
+    Ok(())
+}
+
+/// The field of `new` that would part an instance from its state, and why.
+fn obstacle(
+    marathon: &Marathon,
+    instance: &Instance,
+    new: &RunSpec,
+) -> Option<(&'static str, String)> {
+    let (app, host) = (&new.id, instance.state_host.as_ref()?);
+    let (agent, host) =
+        (marathon.agents.get(&host.id).and_then(|known| known.agent.as_ref()), &host.hostname);
+    if new.runs_revisions_side_by_side() {
+        let why = format!("{app} has data on {host}, which two revisions can't use side by side");
+        return Some(("/rollout", why));
+    }
+    let rules = marathon.queue.known_rules_of(new);
+    let alone = rules.neighbours(std::iter::empty());
+    if agent.is_some_and(|agent| rules.broken(agent, &alone).is_some()) {
+        return Some(("/constraints", format!("they exclude {host}, where {app} has its data")));
+    }
+    if !instance.has_image_data(&instance.spec) {
+        return None;
+    }
+    let runtimes = agent.and_then(|agent| agent.runtimes.as_ref());
+    if instance.spec.docker().is_some() != new.docker().is_some()
+        && runtimes.is_none_or(|runtimes| runtimes.has_daemon())
+    {
+        let why = format!("the other runtime on {host} lacks the files in the VOLUMEs of {app}");
+        return Some(("/container/type", why));
+    }
+    let path = hidden_paths(instance, new).find(|path| instance.spec.has_database_at(path))?;
+    let why = format!(
+        "the new mount would hide the database that {app} has in its image's VOLUME {path}: first \
+         dump it, or copy it with `meros cp`"
+    );
+    Some(("/container/volumes", why))
+}
+
+/// The `VOLUME`s of an instance over which `new` mounts something. If its agent hasn't named them, any new mount may.
+pub(crate) fn hidden_paths<'a>(
+    instance: &'a Instance,
+    new: &'a RunSpec,
+) -> impl Iterator<Item = &'a str> {
+    let paths: Vec<&str> = match instance.image_home.as_ref().map(|home| &home.paths) {
+        Some(Some(paths)) => paths.iter().map(String::as_str).collect(),
+        Some(None) => new.mount_points().collect(),
+        None => Vec::new(),
+    };
+    paths.into_iter().filter(|path| new.mounts_over(path) && !instance.spec.mounts_over(path))
+}

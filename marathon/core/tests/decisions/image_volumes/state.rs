@@ -1,0 +1,369 @@
+//! An instance keeps the files in its image's `VOLUME`s and in its host paths through every routine change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use meros_marathon_core::Marathon;
+use meros_marathon_core::apps::{
+    Engine, Ordered, Rollout, RunSpec, UpgradeStrategy, Volume, VolumeSource,
+};
+use meros_marathon_core::input::{Input, KillMode, KillTargets, RootChange};
+use meros_marathon_core::output::{Call, ChangeError, EmptyStart};
+use meros_objects::kinds::cluster_version::VersionOfCluster;
+use meros_placement::{Constraint, Operator};
+use meros_proto::caller::Caller;
+use meros_proto::cluster_version::ClusterVersion;
+use meros_proto::ids::AgentId;
+use meros_proto::v1::TaskState;
+use meros_service_core::AgentState::{self, Active, Draining, Unreachable};
+use meros_service_core::EvictionReason;
+
+use crate::agent_feed::snapshot;
+use crate::containers::docker;
+use crate::secrets::{send, with_secret};
+use crate::space::{restore, scale};
+use crate::world::{World, app, changed, id, put, task_of};
+
+const MINUTE: Duration = Duration::from_secs(60);
+const POSTGRES_DATA: &str = "/var/lib/postgresql/data";
+
+/// An app in a cluster of three agents.
+struct Case {
+    world: World,
+    spec: RunSpec,
+    name: String,
+}
+
+/// What a user or the cluster does to an app.
+type Change = fn(&mut Case);
+
+fn with_image(name: &str, image: &str, instances: u32) -> RunSpec {
+    let mut container = docker(Vec::new()).unwrap();
+    if let Engine::Docker(docker) = &mut container.engine {
+        image.clone_into(&mut docker.image);
+    }
+    with_secret(RunSpec { container: Some(container), ..app(name, instances) }, "pw")
+}
+
+fn with_host_path(mut spec: RunSpec, host: &str, path: &str) -> RunSpec {
+    let source = VolumeSource::Host(host.to_owned());
+    let volume = Volume { container_path: path.to_owned(), read_only: false, source };
+    spec.container.as_mut().unwrap().volumes.push(volume);
+    spec
+}
+
+fn stateless(mut spec: RunSpec) -> RunSpec {
+    spec.labels.insert("MEROS_STATELESS".to_owned(), "true".to_owned());
+    spec
+}
+
+impl Case {
+    fn new(spec: RunSpec) -> Self {
+        Self::of_version(spec, ClusterVersion::LATEST)
+    }
+
+    fn of_version(spec: RunSpec, version: ClusterVersion) -> Self {
+        let mut world = World::with_feed(1, 3);
+        world.objects.put(VersionOfCluster::object(version));
+        world.objects.store("pw");
+        world.run_for(Duration::from_secs(1));
+        let mut case = Self { world, name: spec.id.to_string(), spec: spec.clone() };
+        case.apply(put(spec));
+        case
+    }
+
+    fn apply(&mut self, change: RootChange) -> Vec<EmptyStart> {
+        let done = send(&mut self.world, &change, false).unwrap();
+        self.world.run_until_deployed();
+        done.empty_starts
+    }
+
+    /// Sends a definition that is refused, and changes nothing.
+    fn refuse(&mut self, spec: RunSpec) {
+        let before = self.world.view();
+        let refusal = send(&mut self.world, &put(spec), false);
+        assert!(matches!(refusal, Err(ChangeError::Invalid(_))), "{refusal:?}");
+        assert!(format!("{refusal:?}").contains("MEROS_STATELESS=true"), "{refusal:?}");
+        let after = self.world.view();
+        assert_eq!((&after.root.apps, &after.instances), (&before.root.apps, &before.instances));
+    }
+
+    /// The number of the first agent with an instance, and the states of all agents if that one has `state`.
+    fn first_host(&mut self, state: AgentState) -> (usize, [AgentState; 3]) {
+        let host = self.world.counts(&self.name).iter().position(|count| *count > 0).unwrap();
+        let mut states = [Active; 3];
+        states[host] = state;
+        (host, states)
+    }
+
+    fn assert_it_waits_and_names_the_way_out(&mut self) {
+        self.world.run_for(20 * MINUTE);
+        let why = Vec::from_iter(self.world.blockers(&self.name).iter().map(ToString::to_string));
+        assert!(why.iter().any(|line| line.contains("meros task kill --wipe")), "{why:?}");
+    }
+
+    fn drain(&mut self) {
+        let (host, states) = self.first_host(Draining);
+        let (agent, mut leaving) =
+            (&self.world.master.described()[host], self.world.running(&self.name));
+        leaving.retain(|instance| instance.agent() == Some(agent));
+        self.world.set_states(&states);
+        self.world.request_all(&[&leaving[0]], EvictionReason::Drain);
+    }
+
+    fn wipe(&mut self) {
+        let targets = KillTargets::App { app: id(&self.name), host: None };
+        let (caller, mode) = (Caller::default(), KillMode::Wipe);
+        self.world.ask(|reply| Input::Kill { caller, reply, targets, mode });
+        self.world.run_for(MINUTE);
+    }
+
+    /// The agents and labels of all launches so far. They name the files that a task gets.
+    fn places(&self) -> BTreeSet<(String, String)> {
+        let tasks = self.world.calls.iter().flat_map(Call::tasks);
+        let places = tasks.map(|task| {
+            let mut labels = task.labels.as_ref().unwrap().labels.iter();
+            let label = labels.find(|label| label.key() == "MEROS_IMAGE_VOLUMES").unwrap();
+            let has_volume = self.name.contains(super::NAME);
+            let label = if has_volume { label.value() } else { "a host path" };
+            (task.agent_id.as_ref().unwrap().value().to_owned(), label.to_owned())
+        });
+        places.collect()
+    }
+
+    /// Those whose files their agents were last told to keep.
+    fn kept(&self) -> BTreeSet<(String, String)> {
+        let orders = self.world.calls.iter().filter_map(|call| match call {
+            Call::KeepVolumes { agent, order } => {
+                Some(((agent.to_string(), order.label.clone()), order.keep))
+            }
+            _ => None,
+        });
+        let last = BTreeMap::from_iter(orders);
+        last.into_iter().filter_map(|(place, keep)| keep.then_some(place)).collect()
+    }
+
+    /// Updates it, and returns the most tasks that lived at once.
+    fn update(&mut self, spec: RunSpec) -> usize {
+        send(&mut self.world, &put(spec), false).unwrap();
+        let (until, mut most) = (self.world.now.mono + 2 * MINUTE, 0);
+        while self.world.step(until) {
+            most = most.max(self.world.master.tasks.values().filter(|task| task.is_live()).count());
+        }
+        assert!(self.world.view().deployments.is_empty());
+        most
+    }
+}
+
+const CHANGES: [(&str, Change); 14] = [
+    ("an update", |case| {
+        let most = case.update(changed(case.spec.clone(), 1));
+        assert_eq!(most, case.spec.instances as usize, "an old task ends first");
+    }),
+    ("an update that asks to start first", |case| {
+        let upgrade = UpgradeStrategy { minimum_health_capacity: 1.0, maximum_over_capacity: 0.5 };
+        case.update(RunSpec { upgrade, ..case.spec.clone() });
+    }),
+    ("a changed secret", |case| {
+        let launched = case.world.master.launched.len();
+        case.world.objects.store("pw");
+        case.world.run_for(2 * MINUTE);
+        assert!(case.world.master.launched.len() > launched);
+    }),
+    ("a restart", |case| assert_eq!(case.apply(RootChange::RestartApp(id(&case.name))), [])),
+    ("a rollback", |case| {
+        let first = RunSpec::clone(&case.world.view().root.apps[&id(&case.name)]);
+        case.apply(put(changed(case.spec.clone(), 1)));
+        case.apply(restore(first));
+    }),
+    ("an update that is undone", |case| {
+        let too_large = RunSpec { cpus: 1000.0, ..case.spec.clone() };
+        send(&mut case.world, &put(too_large), false).unwrap();
+        case.world.run_for(MINUTE);
+        case.world.undo();
+    }),
+    ("hours without a task", |case| {
+        case.apply(scale(&case.name, 0));
+        case.world.run_for(120 * MINUTE);
+        case.apply(put(changed(RunSpec { instances: 0, ..case.spec.clone() }, 1)));
+        case.world.restart();
+        case.world.list_agents(&[Active; 3]);
+        case.apply(scale(&case.name, case.spec.instances));
+    }),
+    ("a crash on a full host", |case| {
+        let (host, _) = case.first_host(Active);
+        case.world.lend(host, 1_500_000);
+        case.world.fail_on(&case.name, host);
+        case.assert_it_waits_and_names_the_way_out();
+        case.world.run_for(10 * MINUTE);
+    }),
+    ("a drain", |case| {
+        case.drain();
+        case.assert_it_waits_and_names_the_way_out();
+        case.world.set_states(&[Active; 3]);
+    }),
+    ("preemption", |case| {
+        let instance = case.world.running(&case.name).remove(0);
+        case.world.request_all(&[&instance], EvictionReason::Preemption);
+    }),
+    ("rebalancing", |case| {
+        let (app, agents) = (id(&case.name), case.world.master.described().split_off(2));
+        let refusal = case.world.change(RootChange::Rebalance { app, agents }, false);
+        assert!(format!("{refusal:?}").contains("bound to their agents"), "{refusal:?}");
+    }),
+    ("a dead host", |case| {
+        let (_, states) = case.first_host(Unreachable);
+        case.world.list_agents(&states);
+        case.world.run_for(30 * MINUTE);
+        case.world.list_agents(&[Active; 3]);
+    }),
+    ("a constraint that excludes its host", |case| {
+        let value = Some("elsewhere".to_owned());
+        let constraint = Constraint { field: "hostname".to_owned(), operator: Operator::Is, value };
+        case.refuse(RunSpec { constraints: vec![constraint], ..case.spec.clone() });
+    }),
+    ("a blue-green update", |case| {
+        let rollout = Some(Rollout { blue_green: true, ..Rollout::default() });
+        if case.spec.ordered.is_none() {
+            case.refuse(RunSpec { rollout, ..case.spec.clone() });
+        }
+    }),
+];
+
+#[test]
+fn each_routine_change_keeps_the_data_or_is_refused() {
+    let programs = [("postgres", POSTGRES_DATA), ("redis", "/data"), ("notes", "/data")];
+    let mut specs = Vec::new();
+    for (image, path) in programs {
+        let places = [
+            with_image(&format!("/with-volume-{image}"), image, 1),
+            with_image("/with-volume-unnamed", image, 1),
+            with_host_path(with_image("/with-path", image, 1), "/srv/data", path),
+        ];
+        for spec in places {
+            let ordered = Some(Ordered::default());
+            specs.push(RunSpec { instances: 2, ordered, ..spec.clone() });
+            specs.extend((image != "notes").then(|| RunSpec { instances: 2, ..spec.clone() }));
+            specs.push(spec);
+        }
+    }
+    for spec in specs {
+        for (what, change) in CHANGES {
+            let image = spec.container.as_ref().unwrap().image().unwrap();
+            println!("{what}: {} of {image} in {}, {:?}", spec.instances, spec.id, spec.ordered);
+            let mut case = Case::new(spec.clone());
+            let places = case.places();
+            change(&mut case);
+            case.world.run_for(2 * MINUTE);
+            assert_eq!(case.world.running(&case.name).len(), spec.instances as usize);
+            assert_eq!(case.places(), places);
+            if case.name.contains(super::NAME) {
+                assert_eq!(case.kept(), places);
+            }
+            assert_eq!(case.world.marathon.broken_invariant(), None);
+        }
+    }
+}
+
+#[test]
+fn replicas_temporary_files_and_stateless_apps_start_first_and_leave_a_drained_host() {
+    let plain = with_image("/with-path", "notes", 1);
+    let mut read_only = with_host_path(plain.clone(), "/srv/site", "/site");
+    read_only.container.as_mut().unwrap().volumes[0].read_only = true;
+    for spec in [
+        with_image("/with-volume-notes", "notes", 2),
+        with_image("/with-volume-cache", "notes", 1),
+        stateless(with_image("/with-volume-redis", "redis", 1)),
+        with_host_path(plain.clone(), "/var/run/docker.sock", "/docker.sock"),
+        with_host_path(plain, "/srv/logs", "/var/log/notes"),
+        read_only,
+    ] {
+        let (wanted, mut case) = (spec.instances as usize, Case::new(spec.clone()));
+        assert_eq!(case.update(changed(spec, 1)), 2 * wanted, "{:?}", case.spec);
+        let (host, _) = case.first_host(Active);
+        case.drain();
+        case.world.run_for(MINUTE);
+        let counts = case.world.counts(&case.name);
+        assert_eq!((counts[host], counts.iter().sum(), case.kept()), (0, wanted, BTreeSet::new()));
+    }
+}
+
+#[test]
+fn a_task_from_before_the_upgrade_gets_its_state_with_the_clusters_version_and_goes_on() {
+    let spec = with_image("/with-volume-unnamed", "postgres", 1);
+    let mut case = Case::of_version(spec.clone(), ClusterVersion::OLDEST);
+    assert!(!case.world.only(&case.name).has_state() && case.kept().is_empty());
+    case.world.objects.put(VersionOfCluster::object(ClusterVersion::LATEST));
+    case.world.run_for(Duration::from_secs(1));
+    let places = case.places();
+    assert_eq!((case.kept(), case.world.master.launched.len()), (places.clone(), 1));
+    case.update(changed(spec, 1));
+    assert_eq!((case.places(), case.world.master.launched.len()), (places, 2));
+}
+
+#[test]
+fn files_expire_after_a_wipe_a_removal_and_the_label_and_replicas_become_interchangeable() {
+    let changes: [Change; 4] = [
+        |case| {
+            case.drain();
+            case.world.run_for(MINUTE);
+            case.wipe();
+            assert_eq!(case.world.running(&case.name).len(), 1);
+        },
+        |case| drop(case.apply(RootChange::DeleteApp(id(&case.name)))),
+        |case| {
+            let warnings = case.apply(put(stateless(case.spec.clone())));
+            assert_eq!(warnings, [EmptyStart::ImageVolume { app: id(&case.name) }]);
+        },
+        |case| drop(case.apply(scale(&case.name, 2))),
+    ];
+    for change in changes {
+        let mut case = Case::new(with_image("/with-volume-notes", "notes", 1));
+        let places = case.kept();
+        change(&mut case);
+        case.world.run_for(MINUTE);
+        assert!(places.len() == 1 && case.kept().is_disjoint(&places));
+    }
+}
+
+#[test]
+fn no_new_mount_or_runtime_hides_a_database() {
+    for name in ["/with-volume-postgres", "/with-volume-unnamed"] {
+        let spec = with_image(name, "postgres", 1);
+        let mut case = Case::new(spec.clone());
+        case.refuse(with_host_path(spec.clone(), "/srv/db", POSTGRES_DATA));
+        let mut built_in = spec.clone();
+        built_in.container.as_mut().unwrap().engine = Engine::Mesos;
+        case.refuse(built_in);
+        case.apply(put(with_host_path(spec, "/srv/dumps", "/dumps")));
+    }
+}
+
+#[test]
+fn an_instance_follows_its_host_to_a_new_agent_and_no_other() {
+    let mut case = Case::new(with_image("/with-volume-notes", "notes", 1));
+    let (host, states) = case.first_host(AgentState::Gone);
+    let task = task_of(&case.world.only(&case.name));
+    case.world.master.becomes(case.world.now, &task, TaskState::TaskGoneByOperator, None);
+    case.world.set_states(&states);
+    case.assert_it_waits_and_names_the_way_out();
+
+    let mut agents = case.world.master.described();
+    agents[host].id = AgentId::parse("next").unwrap();
+    case.world.batch(vec![snapshot(agents.into_iter().zip([Active; 3]))]);
+    let view = case.world.view();
+    let instance = view.instances_of(&id(&case.name)).next().unwrap();
+    assert_eq!(instance.state_host.as_ref().unwrap().id.as_str(), "next");
+}
+
+#[test]
+fn a_stored_instance_is_still_tied() {
+    let sample = include_str!("../../../../../tests/formats/0.5.0/marathon-state.json");
+    let rows: BTreeMap<String, serde_json::Value> = serde_json::from_str(sample).unwrap();
+    let rows = rows.into_iter().map(|(key, row)| (key, serde_json::to_vec(&row).unwrap()));
+    let mut world = World::new(1, 0);
+    world.marathon = Marathon::recover(world.config.clone(), 1, world.now, rows).unwrap();
+    let view = world.view();
+    let instance = view.instances_of(&id("/with-volume-notes")).next().unwrap();
+    assert!(instance.is_parked() && instance.has_state() && instance.image_home.is_some());
+}

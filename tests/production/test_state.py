@@ -1,0 +1,114 @@
+"""Data outside named volumes outlasts routine changes, however its app has arrived, on three hosts of `meros init`."""
+
+from __future__ import annotations
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+from cluster import MEROS, SETUP, join_tokens, wait_for, wait_until_ready
+from test_hosts import OPTIONS
+from test_setup import Hosts, eventually, meros, tasks
+
+QUICK = "--monitor 0s"
+# An agent would delete the files of an app without state after this time.
+GC_DELAY = "--agent-flag gc-delay=1secs"
+
+
+class State(Hosts):
+    def test_each_way_to_an_app_keeps_its_data(self):
+        with self.logs_on_failure():
+            self.one.start(SETUP, f"{MEROS} init {OPTIONS} {GC_DELAY}")
+            token, _ = join_tokens(wait_until_ready(self.one))
+            for host in (self.two, self.three):
+                host.start(SETUP, f"{MEROS} join {token} {OPTIONS} {GC_DELAY}")
+            for host in (self.two, self.three):
+                wait_until_ready(host)
+            ways = (self.by_app_run, self.by_apply, self.by_compose_up, self.by_deploy, self.by_the_api)
+            with ThreadPoolExecutor(len(ways)) as pool:
+                list(pool.map(lambda way: way(), ways))
+            self.drain_and_wipe("applied")
+            self.remove("posted")
+
+    def write(self, name, definition):
+        file = self.lan.folder / name / "compose.yaml"
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(json.dumps(definition))
+        return file
+
+    def keeps_a_key(self, app, send):
+        """`send` creates or changes the Redis `app`, with a value for a variable."""
+        send("one")
+        eventually(self.one, f"{MEROS} exec {app} -- sh -c 'redis-cli set order bicycle && redis-cli save'")
+        first = tasks(self.one, app)
+        send("two")
+        wait_for(f"the next task of {app}", lambda: tasks(self.one, app).keys() - first.keys())
+        self.has_its_key(app)
+
+    def has_its_key(self, app):
+        self.assertEqual(eventually(self.one, f"{MEROS} exec {app} -- redis-cli get order"), "bicycle\n")
+
+    def by_app_run(self):
+        def sql(query):
+            return eventually(self.one, f"{MEROS} exec pg -- psql postgres://postgres:first@127.0.0.1 -Atc '{query}'")
+
+        self.one.run(f"printf first | {MEROS} secret create pw")
+        meros(self.one, f"app run --name pg --memory 256m {QUICK} --secret source=pw,env=POSTGRES_PASSWORD postgres")
+        sql("create table orders as select 42")
+        first = tasks(self.one, "pg")
+        self.one.run(f"printf second | {MEROS} secret update pw")
+        wait_for("the next task of pg", lambda: tasks(self.one, "pg").keys() - first.keys())
+        self.assertEqual(sql("table orders"), "42\n")
+
+    def by_apply(self):
+        def send(word):
+            app = {"id": "applied", "mem": 64, "cpus": 0.05, "env": {"WORD": word}}
+            app |= {"container": {"docker": {"image": "redis"}}, "networks": [{"mode": "container/bridge"}]}
+            meros(self.one, f"apply -f {self.write('applied', app)} {QUICK}")
+
+        self.keeps_a_key("applied", send)
+
+    def by_compose_up(self):
+        def send(word):
+            service = {"image": "redis", "environment": {"WORD": word}, "volumes": ["/var/lib/orders:/data"]}
+            meros(self.one, f"compose -f {self.write('composed', {'services': {'db': service}})} up {QUICK}")
+
+        self.keeps_a_key("composed/db", send)
+
+    def by_deploy(self):
+        def send(word):
+            service = {"image": "redis", "environment": {"WORD": word}}
+            meros(self.one, f"deploy -f {self.write('deployed', {'services': {'db': service}})} {QUICK}")
+
+        self.keeps_a_key("deployed/db", send)
+
+    def by_the_api(self):
+        token = meros(self.one, "token create pipeline --policy admin").strip()
+
+        def send(word):
+            app = {"id": "posted", "mem": 64, "cpus": 0.05, "env": {"WORD": word}, "container": {"docker": {"image": "redis"}}}
+            method, path = ("POST", "") if word == "one" else ("PUT", "/posted?force=true")
+            headers = f"-H 'Authorization: Bearer {token}' -H 'Content-Type: application/json'"
+            self.one.run(f"curl -skf -X {method} {headers} -d '{json.dumps(app)}' 'https://{self.one.address}:5050/v2/apps{path}'")
+
+        self.keeps_a_key("posted", send)
+
+    def drain_and_wipe(self, app):
+        def drain():
+            self.assertRegex(meros(self.one, f"agent drain {host} 2>&1"), f"the data of .*/{app}.* stays on {host}")
+            why = eventually(self.one, f"{MEROS} why {app} | grep 'waits for its data on {host}'")
+            return why.split("`meros ")[-1].split("`")[0]
+
+        (host,) = tasks(self.one, app).values()
+        drain()
+        meros(self.one, f"agent reactivate {host}")
+        self.has_its_key(app)
+        meros(self.one, f"{drain()} --yes")
+        self.assertEqual(eventually(self.one, f"{MEROS} exec {app} -- redis-cli exists order"), "0\n")
+        meros(self.one, f"agent reactivate {host}")
+
+    def remove(self, app):
+        self.has_its_key(app)
+        meros(self.one, f"app remove {app} --yes")
+        owners = "cat /var/lib/meros/agent/image-volumes-v1/*/owner 2>/dev/null || :"
+        wait_for("the release of its files", lambda: all(app not in host.run(owners) for host in self.lan.hosts))
+        self.assertIn(' pg"', "".join(host.run(owners) for host in self.lan.hosts))
