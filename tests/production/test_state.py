@@ -29,8 +29,8 @@ class State(Hosts):
             self.drain_and_wipe("applied")
             self.remove("posted")
 
-    def write(self, name, definition):
-        file = self.lan.folder / name / "compose.yaml"
+    def write(self, folder, definition, name="compose.yaml"):
+        file = self.lan.folder / folder / name
         file.parent.mkdir(exist_ok=True)
         file.write_text(json.dumps(definition))
         return file
@@ -63,7 +63,7 @@ class State(Hosts):
         def send(word):
             app = {"id": "applied", "mem": 64, "cpus": 0.05, "env": {"WORD": word}}
             app |= {"container": {"docker": {"image": "redis"}}, "networks": [{"mode": "container/bridge"}]}
-            meros(self.one, f"apply -f {self.write('applied', app)} {QUICK}")
+            meros(self.one, f"apply -f {self.write('applied', app, 'app.json')} {QUICK}")
 
         self.keeps_a_key("applied", send)
 
@@ -82,7 +82,7 @@ class State(Hosts):
         self.keeps_a_key("deployed/db", send)
 
     def by_the_api(self):
-        token = meros(self.one, "token create pipeline --policy admin").strip()
+        token = meros(self.one, "token create pipeline --policy cluster-admin").strip()
 
         def send(word):
             app = {"id": "posted", "mem": 64, "cpus": 0.05, "env": {"WORD": word}, "container": {"docker": {"image": "redis"}}}
