@@ -71,6 +71,28 @@ fn client_of(identity: Identity) -> RoleClient {
 }
 
 #[tokio::test]
+async fn tokens_expire_by_default_and_an_agent_that_has_left_needs_one_to_come_back() {
+    let home = Home::new();
+    let (master, [_, token]) = master(&home, &[]).await;
+    for (more, expires) in [(&[][..], true), (&["--lasting"], false)] {
+        let printed = ask(&home, &master, &[&["master", "tokens"], more].concat()).await;
+        assert_eq!(printed.stdout.contains("The tokens expire at"), expires, "{printed:?}");
+    }
+    let one = agent(&home, "one", &["--join", &token]).await;
+    id_of(&home, "one").await;
+    one.stop().await;
+    registered(&master.api, 0).await;
+    let (masters, copied) = ([master.address()], identity(&home, "one"));
+    until("the revocation", async || match enrol::renew(&copied, &[], &masters).await {
+        Err(why) if why.contains("no valid certificate") => Ok(()),
+        other => Err(format!("{:?}", other.err())),
+    })
+    .await;
+    let _one = agent(&home, "one", &["--join", &token]).await;
+    registered(&master.api, 1).await;
+}
+
+#[tokio::test]
 async fn an_agents_certificate_is_its_own_until_the_agent_is_removed() {
     let home = Home::new();
     let (master, [_, token]) = master(&home, &[]).await;

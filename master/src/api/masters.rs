@@ -139,6 +139,9 @@ async fn tokens(api: &Api, request: &Request, order: TokenOrder) -> Response {
             "A token can last from a second to 365 days",
         );
     }
+    if order.lasting && ttl.is_some() {
+        return respond::text(StatusCode::BAD_REQUEST, "A lasting token has no ttl_seconds");
+    }
     if order.change {
         let order = TrustOrder::ChangeSecrets(trust::new_secrets());
         match api.ask(true, |reply| Input::OrderTrust { reply, order }).await {
@@ -151,11 +154,12 @@ async fn tokens(api: &Api, request: &Request, order: TokenOrder) -> Response {
         Err(why) => return respond::text(StatusCode::CONFLICT, why),
     };
     let mut masters = vec![api.identity.address.to_string()];
-    // Scripts take the one address from a lasting token.
+    // Scripts take the one address from a token that they ask for without a lifetime.
     if ttl.is_some() {
         let all = api.masters.membership().borrow().addresses.clone();
         masters.extend(Vec::from_iter(all.into_iter().filter(|it| *it != masters[0])));
     }
+    let ttl = (!order.lasting).then(|| ttl.unwrap_or(trust::TOKEN_TTL));
     let expires = ttl.map(|ttl| Clock::start().now().wall + ttl);
     let until = expires.map(|at| Duration::from_nanos(at.as_nanos()));
     let [master, agent] =

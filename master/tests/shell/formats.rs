@@ -29,7 +29,7 @@ async fn check_registry(work_dir: &Path, expected: &Value) -> TestMaster {
     }
     let upgrade = http::get(master.address, "/masters/upgrade").await.json();
     assert_eq!(upgrade["version"], ClusterVersion::OLDEST.0, "{upgrade}");
-    let tokens = post("/masters/tokens", json!({})).await.json();
+    let tokens = post("/masters/tokens", json!({"lasting": true})).await.json();
     for (role, token) in ["master", "agent"].iter().zip(0..) {
         let shown = tokens[role].as_str().and_then(|token| token.split('@').next());
         assert_eq!(shown, expected["tokens"][token].as_str(), "{role}");

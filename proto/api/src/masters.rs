@@ -42,9 +42,11 @@ pub struct MemberOrder {
 pub struct TokenOrder {
     /// Whether to revoke the previous tokens.
     pub change: bool,
-    /// How long the tokens are valid. `None`: until they are changed.
+    /// How long the tokens are valid. `None`: a day.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl_seconds: Option<u64>,
+    /// Whether they are valid until they are changed instead.
+    pub lasting: bool,
 }
 
 /// Each has the addresses of masters.
@@ -100,7 +102,7 @@ pub struct Upgrade {
     pub pending: Vec<Pending>,
 }
 
-/// A process that isn't known to run the leader's release.
+/// A process that isn't known to run the leader's release, or that the previous release has left open.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

@@ -20,7 +20,7 @@ use crate::allocator::AllocatorInput;
 use crate::arena::{AgentIx, FrameworkIx};
 use crate::input::LinkRef;
 use crate::output::{AgentMessage, Effect, Notice, SchedulerEvent};
-use crate::registry::ops::{AgentRemoved, AgentUnreachable};
+use crate::registry::ops::{AgentRemoved, AgentUnreachable, CertificateRevoked};
 use crate::tasks::{Archive, MasterUpdate};
 use crate::timers::Timer;
 use crate::watch::Change;
@@ -144,6 +144,7 @@ impl Master {
         for (framework, task) in Vec::from_iter(agent.tasks.iter().filter(is_staging).cloned()) {
             self.lose_task(now, framework, &task, &dropped, out);
         }
+        self.revoke_certificate(now, index, out);
         self.remove_agent(now, index, "the agent unregistered", out);
     }
 
@@ -165,6 +166,16 @@ impl Master {
         self.record(AgentUnreachable { agent: agent.clone(), since: now.wall }, out);
         out.effect(Effect::Notice(Notice::AgentUnreachable { agent }));
         self.counters.agent_unreachable += 1;
+    }
+
+    /// Makes a copy of a departed agent's disk useless. Its host needs a join token to come back.
+    fn revoke_certificate(&mut self, now: Now, index: AgentIx, out: &mut Out) {
+        let Some(agent) = self.agents.get(index) else { return };
+        if self.registry.state().holders().of(&agent.id).is_some() {
+            let revoked = CertificateRevoked { agent: agent.id.clone(), at: now.wall };
+            // The registry rejects it until the upgrade is finalized.
+            let _ = self.registry.propose(revoked, out);
+        }
     }
 
     /// Removes an agent that won't re-register with this id.

@@ -10,11 +10,12 @@ use crate::registry::field::{Field, Fields};
 use crate::registry::ops::{
     AgentAdmitted, AgentBound, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled,
     AgentLocated, AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable,
-    AuthorityRenewed, AuthorityStolen, ClusterCreated, ClusterVersionRaised, DrainFinished,
-    DrainStarted, DrainStartedUntil, DrainStopped, FrameworkIdsTaken, FrameworkRemoved,
-    GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp, MaintenanceScheduled,
-    PriorityClassSet, QuotaRemoved, QuotasSet, RecoveryKeySet, RemovedFrameworksTrimmed,
-    StolenAuthorityLeft, TrustEstablished, UnreachableTrimmed, WeightsSet,
+    AuthorityRenewed, AuthorityStolen, CertificateRevoked, ClusterCreated, ClusterVersionRaised,
+    DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped, FrameworkIdsTaken,
+    FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, MachinesDown, MachinesUp,
+    MaintenanceScheduled, PriorityClassSet, QuotaRemoved, QuotasSet, RecoveryKeySet,
+    RemovedFrameworksTrimmed, StolenAuthorityLeft, TrustEstablished, UnreachableTrimmed,
+    WeightsSet,
 };
 use crate::registry::{Rejected, State};
 
@@ -151,6 +152,7 @@ operations! {
     33 AgentLocated,
     34 AuthorityStolen,
     35 StolenAuthorityLeft,
+    36 CertificateRevoked,
 }
 
 impl Op {

@@ -92,6 +92,20 @@ fn a_cluster_of_an_old_version_is_raised_before_its_first_agent_is_bound() {
 }
 
 #[test]
+fn an_agent_that_leaves_loses_its_certificate_once_the_upgrade_is_finalized() {
+    for (version, is_revoked) in [(ClusterVersion::OLDEST.0, false), (VERSION, true)] {
+        let mut cluster =
+            Cluster::with(Config { masters_support: version, ..config() }, Vec::new());
+        let spec = AgentSpec { holder: Some("h".to_owned()), ..agent_spec("cpus:1") };
+        let (agent, _) = cluster.register(None, spec, Vec::new(), Vec::new());
+        cluster.input(Input::AgentUnregister { link: agent.link, reason: "leaves".to_owned() });
+        let state = State::fold(&cluster.log).expect("the log of a master");
+        assert_eq!(state.holders().revoked().contains_key("h"), is_revoked, "{version}");
+        assert!(state.admitted().is_empty() && !state.is_gone(&agent.id));
+    }
+}
+
+#[test]
 fn a_certificate_is_revoked_unless_its_host_goes_on_as_another_agent() {
     let (id, at) = (|text| AgentId::parse(text).expect("a valid id"), Timestamp::default());
     for (unreachable, gone, is_revoked) in

@@ -1,11 +1,12 @@
 //! Tells the operator of the first master how other hosts join, without putting tokens into a log.
 
 use std::io::{self, IsTerminal};
+use std::time::SystemTime;
 
 use meros_master_core::registry::Trust;
 use rustix::fs::fstat;
 
-use crate::trust::tokens;
+use crate::trust::{TOKEN_TTL, tokens};
 
 /// Prints the commands for the cluster whose master is at the address `at`.
 pub fn print_join_commands(trust: &Trust, at: &str) {
@@ -13,11 +14,13 @@ pub fn print_join_commands(trust: &Trust, at: &str) {
         println!("This cluster takes other hosts in. To see how, run:\n");
         println!("    meros master tokens --master {at}\n");
     } else {
-        let [master, agent] = tokens(trust, None);
-        println!("This cluster takes other hosts in. On each of them run one of:\n");
+        let until = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default() + TOKEN_TTL;
+        let [master, agent] = tokens(trust, Some(until));
+        println!("This cluster takes other hosts in. On each of them run one of, within a day:\n");
         println!("    meros master --join {master}@{at}\n    meros agent --join {agent}@{at}\n");
     }
-    println!("To run apps, start on any host: meros marathon --master {at}\n");
+    println!("To run apps, start on any host: meros marathon --master {at}");
+    println!("Each role also needs credentials, or --allow-anonymous.\n");
 }
 
 /// Whether standard output goes where the log goes, as under systemd and with `2>&1`, or is that of a

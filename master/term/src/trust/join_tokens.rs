@@ -17,6 +17,9 @@ use meros_runtime::tls::token::{Digest, JoinToken};
 use ring::digest::{SHA256, digest};
 use ring::hmac::{self, HMAC_SHA256};
 
+/// How long tokens are valid, unless an operator asks for another time.
+pub const TOKEN_TTL: Duration = Duration::from_hours(24);
+
 /// Why a host can't join with a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BadToken {

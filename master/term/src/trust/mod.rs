@@ -38,6 +38,6 @@ pub mod theft;
 pub use authority::{create_authority, new_secrets, replacement};
 pub use enrolment::{EnrolmentService, NAMES_MAX};
 pub use join_commands::print_join_commands;
-pub use join_tokens::tokens;
+pub use join_tokens::{TOKEN_TTL, tokens};
 pub use renewal::{CertificateRenewer, has_names};
 pub use revocation::Revocations;

@@ -183,6 +183,11 @@ async fn remove(
             "until then its gateway is listed, but has no tunnel to apps: take its address out of DNS"
         );
     }
+    if !own.is_empty() {
+        outln!(
+            "its disk has the key of the cluster's authority: if others can get at it, run `meros master renew-ca --stolen`"
+        );
+    }
     if host.tokens.iter().any(|it| it.starts_with("admin-")) {
         outln!("its context no longer works: `sudo meros init` on another server stores a new one");
     }

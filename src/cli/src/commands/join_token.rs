@@ -37,7 +37,7 @@ pub const TTL: Duration = Duration::from_secs(24 * 3_600);
 
 /// Asks for tokens that expire. `change` revokes all earlier ones.
 pub async fn ask(master: &Api, ttl: Duration, change: bool) -> Result<JoinTokens, Failure> {
-    let order = json!(TokenOrder { change, ttl_seconds: Some(ttl.as_secs()) });
+    let order = json!(TokenOrder { change, ttl_seconds: Some(ttl.as_secs()), lasting: false });
     master.post("/masters/tokens", Some(&order)).await
 }
 

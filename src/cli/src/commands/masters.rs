@@ -38,9 +38,12 @@ pub(crate) enum Order {
         /// Create new tokens, and revoke the old ones. Hosts that have joined stay members
         #[arg(long)]
         change: bool,
-        /// Print tokens that expire after this time, such as 1h, and name all masters
+        /// Print tokens that expire after this time, such as 1h, and name all masters [default: 24h]
         #[arg(long, value_name = "SPAN", value_parser = meros_proto::spans::parse_typed)]
         ttl: Option<Duration>,
+        /// Print tokens that work until the next --change, as for the image of new hosts
+        #[arg(long, conflicts_with = "ttl")]
+        lasting: bool,
         #[command(flatten)]
         cluster: Cluster,
         #[command(flatten)]
@@ -84,8 +87,9 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
         Order::Transfer(which) => {
             ("transfer", which, "is asked to lead: look with `meros master list`")
         }
-        Order::Tokens { change, ttl, cluster, format } => {
-            return tokens(change, ttl, &cluster, format).await;
+        Order::Tokens { change, ttl, lasting, cluster, format } => {
+            let order = TokenOrder { change, ttl_seconds: ttl.map(|it| it.as_secs()), lasting };
+            return tokens(&order, &cluster, format).await;
         }
         Order::RenewCa { stolen: false, cluster } => return renew_authority(&cluster).await,
         Order::RenewCa { stolen: true, cluster } => {
@@ -209,16 +213,8 @@ async fn renew_authority(cluster: &Cluster) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn tokens(
-    change: bool,
-    ttl: Option<Duration>,
-    cluster: &Cluster,
-    format: Format,
-) -> Result<(), Failure> {
-    let (api, body) = (
-        Api::master(&cluster.master),
-        json!(TokenOrder { change, ttl_seconds: ttl.map(|it| it.as_secs()) }),
-    );
+async fn tokens(order: &TokenOrder, cluster: &Cluster, format: Format) -> Result<(), Failure> {
+    let (api, body) = (Api::master(&cluster.master), json!(order));
     let answer: JoinTokens = api.post("/masters/tokens", Some(&body)).await?;
     if format.is_data() {
         format.print(&json!(answer));
@@ -237,6 +233,7 @@ async fn tokens(
         .rsplit_once('@')
         .map_or(used, |(_, at)| format!("{scheme}{}", at.replace(',', &format!(",{scheme}"))));
     outln!("To run apps, start on any host: meros marathon --master {address}");
+    outln!("Each role also needs credentials, or --allow-anonymous.");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Marking agents gone.
+//! Marking agents gone, and revoking their certificates.
 
 use meros_proto::ids::AgentId;
 use meros_proto::time::Timestamp;
@@ -35,5 +35,29 @@ impl Operation for AgentGone {
         state.unreachable.remove(&self.agent);
         state.holders.revoke(&self.agent, self.at, |other| state.admitted.contains_key(other));
         state.gone.insert(self.agent.clone(), self.at, ());
+    }
+}
+
+/// An agent leaves the cluster, so its certificate is no longer valid. [`AgentRemoved`](super::AgentRemoved) follows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CertificateRevoked {
+    pub agent: AgentId,
+    pub at: Timestamp,
+}
+
+field_struct!(CertificateRevoked { agent, at });
+
+impl Operation for CertificateRevoked {
+    const SINCE: u32 = 7;
+
+    fn check(&self, state: &State) -> Result<(), Rejected> {
+        match state.admitted.contains_key(&self.agent) {
+            true => Ok(()),
+            false => Err(Rejected::NotAdmitted(self.agent.clone())),
+        }
+    }
+
+    fn apply(&self, state: &mut State) {
+        state.holders.revoke(&self.agent, self.at, |other| state.admitted.contains_key(other));
     }
 }

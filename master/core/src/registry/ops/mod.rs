@@ -32,7 +32,7 @@ pub use admit::{AgentAdmitted, AgentRemoved};
 pub use cluster::{ClusterCreated, ClusterVersionRaised};
 pub use drain::{DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped};
 pub use framework::FrameworkRemoved;
-pub use gone::AgentGone;
+pub use gone::{AgentGone, CertificateRevoked};
 pub use ids::{AgentIdsTaken, FrameworkIdsTaken};
 pub use labels::AgentLabelled;
 pub use location::{AgentLocated, Location};

@@ -14,11 +14,11 @@ use proptest::prelude::*;
 use crate::registry::ops::{
     AgentAdmitted, AgentBound, AgentDeactivated, AgentGone, AgentIdsTaken, AgentLabelled,
     AgentLocated, AgentReachable, AgentReactivated, AgentRemoved, AgentUnreachable,
-    AuthorityRenewed, AuthorityStolen, ClusterCreated, ClusterVersionRaised, DrainFinished,
-    DrainStarted, DrainStartedUntil, DrainStopped, FrameworkIdsTaken, FrameworkRemoved,
-    GoneTrimmed, JoinSecretsChanged, Location, MachinesDown, MachinesUp, MaintenanceScheduled,
-    PriorityClassSet, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed, StolenAuthorityLeft,
-    TrustEstablished, UnreachableTrimmed, WeightsSet,
+    AuthorityRenewed, AuthorityStolen, CertificateRevoked, ClusterCreated, ClusterVersionRaised,
+    DrainFinished, DrainStarted, DrainStartedUntil, DrainStopped, FrameworkIdsTaken,
+    FrameworkRemoved, GoneTrimmed, JoinSecretsChanged, Location, MachinesDown, MachinesUp,
+    MaintenanceScheduled, PriorityClassSet, QuotaRemoved, QuotasSet, RemovedFrameworksTrimmed,
+    StolenAuthorityLeft, TrustEstablished, UnreachableTrimmed, WeightsSet,
 };
 use crate::registry::{
     DrainConfig, JoinSecrets, MachineId, Op, PriorityClass, Quota, Secret, Trust, Unavailability,
@@ -54,6 +54,7 @@ fn agent_op() -> impl Strategy<Value = Op> {
         (agent(), time()).prop_map(|(agent, since)| AgentUnreachable { agent, since }.into()),
         agent().prop_map(|agent| AgentRemoved { agent }.into()),
         (agent(), time()).prop_map(|(agent, at)| AgentGone { agent, at }.into()),
+        (agent(), time()).prop_map(|(agent, at)| CertificateRevoked { agent, at }.into()),
     ]
 }
 
