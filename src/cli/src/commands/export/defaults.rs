@@ -87,9 +87,12 @@ fn by_surroundings(app: &Value) -> Value {
         };
     // A part of a strategy would have other defaults than the whole.
     let if_whole = |path, default: &Value| app.pointer(path).filter(|it| *it == default);
+    // A new app with an image would get a network of its own.
+    let has_image = app["container"]["docker"].is_object()
+        || items(&app["containers"]).any(|container| container["image"].is_object());
     json!({
         "role": "*", "disk": 0,
-        "networks": if_whole("/networks", &json!([{"mode": "host"}])),
+        "networks": if_whole("/networks", &json!([{"mode": "host"}])).filter(|_| !has_image),
         "upgradeStrategy": if_whole("/upgradeStrategy", &upgrade),
         "unreachableStrategy": if_whole("/unreachableStrategy", &unreachable),
         "container": {"volumes": []},
