@@ -13,6 +13,7 @@ use meros_access::{Basic, Tokens};
 use meros_plugin_api::Plugins;
 use meros_plugin_api::authn::Realm;
 
+use crate::exposure::Exposure;
 use reload::Settings;
 
 /// A role's flags, where it logs, and who may use it.
@@ -96,7 +97,7 @@ pub(crate) struct AgentFlags {
 #[derive(Debug, clap::Args)]
 pub(crate) struct FrameworkLine<R: clap::Args> {
     #[command(flatten)]
-    role: R,
+    pub(crate) role: R,
 
     /// Require HTTP basic authentication by one of these principals, except for /ping. A file like the master's.
     /// Default: the master's variable MEROS_CREDENTIALS.
@@ -112,7 +113,28 @@ pub(crate) struct FrameworkLine<R: clap::Args> {
     programs: meros_plugin_host::Flags,
 }
 
+impl Guarded<meros_master::Flags, MasterFlags> {
+    /// Decides where the master listens. Without the passwords of either realm, everybody could run commands.
+    pub(crate) fn expose(&mut self) -> Exposure {
+        let has_passwords =
+            self.access.authenticate_http_readwrite && self.access.authenticate_http_frameworks;
+        Exposure::of_master(&mut self.role, has_passwords)
+    }
+}
+
+impl Guarded<meros_agent::Flags, AgentFlags> {
+    /// Decides where the agent listens.
+    pub(crate) fn expose(&mut self) -> Exposure {
+        Exposure::of_agent(&mut self.role, self.access.authenticate_http_readwrite)
+    }
+}
+
 impl<R: clap::Args> FrameworkLine<R> {
+    /// Whether a file of credentials is named.
+    pub(crate) fn has_passwords(&self) -> bool {
+        or_variable(self.credentials.clone(), "MEROS_CREDENTIALS").is_some()
+    }
+
     /// The role's flags, that of the plugins that are programs, and what reads the others.
     pub(crate) fn split(
         self,

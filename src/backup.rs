@@ -15,6 +15,8 @@ use meros_sdk::http::Method;
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
 
+use crate::exposure::note::{self, Kind, Reach};
+
 const PAUSED: &str =
     "backups, scheduled jobs, alerts and ACME orders are paused until `meros master resume`";
 
@@ -112,6 +114,8 @@ pub(crate) fn restore(flags: &Restore) -> Result<(), Failure> {
     let work_dir = &flags.master.work_dir;
     let backup = BackupFile::read(&flags.file, flags.recovery_key_file.as_deref())?;
     let invalidated = backup.restore_into(work_dir)?;
+    // The master must count neither as one of an earlier release nor as a new one, which would listen on loopback.
+    as_owner_of(work_dir, || note::write(Kind::Master, work_dir, Reach::Network))?;
     if invalidated.api_tokens {
         outln!(
             "all API tokens are removed, because some may have been revoked since: create new ones"

@@ -10,6 +10,7 @@ mod backup;
 mod containerizers;
 mod dev;
 mod doctor;
+mod exposure;
 mod file_limit;
 mod gateway;
 mod log_file;
@@ -33,6 +34,7 @@ use meros_cli::{EXIT_FAILED, carry_out, completion, context, errln, fail, gramma
 use meros_plugin_api::Plugins;
 use meros_proto::versions::MEROS_VERSION;
 
+use crate::exposure::Exposure;
 use crate::role_line::OwnLine;
 
 /// A master's threads free what others allocated: this one takes a tenth off the cost of a launch.
@@ -224,12 +226,14 @@ fn run_own_verb(OwnLine { grammar, matches, notes }: OwnLine) -> ExitCode {
         Verb::UpgradeStep(step) => carry_out(setup::upgrade_step(step)),
         Verb::Leave(flags) => carry_out(setup::leave(flags)),
         Verb::Master(master) => {
-            let MasterLine { flags, vault, programs } = *master;
+            let MasterLine { mut flags, vault, programs } = *master;
+            let exposure = flags.expose();
             let log = flags.log.open("master");
             let plugins = || flags.access.plugins();
             let run = async |mut config: meros_master::Config, plugins, shutdown, ready| {
                 config.secret_resolvers.extend(vault.resolver()?);
                 config.plugins_dir = programs.directory()?;
+                exposure.admit()?;
                 meros_master::run(config, plugins, shutdown, ready)
                     .await
                     .map_err(|it| it.to_string())
@@ -238,6 +242,7 @@ fn run_own_verb(OwnLine { grammar, matches, notes }: OwnLine) -> ExitCode {
         }
         Verb::Agent(agent) => {
             let AgentLine { mut flags, mut docker, node_role, programs } = *agent;
+            let exposure = flags.expose();
             docker.registries = flags.role.containers.image_settings();
             let credentials =
                 flags.role.containers.read_credentials(docker.docker_config.as_deref());
@@ -250,24 +255,33 @@ fn run_own_verb(OwnLine { grammar, matches, notes }: OwnLine) -> ExitCode {
             };
             let run = async |mut config: meros_agent::Config, plugins, shutdown, ready| {
                 config.plugins_dir = programs.directory()?;
+                exposure.admit()?;
                 role::agent(config, node_role, plugins, shutdown, ready).await
             };
             role::run(flags.role, log, &notes, plugins, run)
         }
-        Verb::Marathon(flags) => {
-            let (flags, programs, plugins) = flags.split();
+        Verb::Marathon(line) => {
+            let has_passwords = line.has_passwords();
+            let (mut flags, programs, plugins) = line.split();
+            let exposure =
+                Exposure::of_framework(&mut flags.service, &flags.work_dir, has_passwords);
             let run = async |mut config: meros_marathon::Config, plugins, shutdown, ready| {
                 config.service.plugins_dir = programs.directory()?;
+                exposure.admit()?;
                 meros_marathon::run(config, plugins, shutdown, ready)
                     .await
                     .map_err(|it| it.to_string())
             };
             role::run(flags, Ok(None), &notes, plugins, run)
         }
-        Verb::Batch(flags) => {
-            let (flags, programs, plugins) = flags.split();
+        Verb::Batch(line) => {
+            let has_passwords = line.has_passwords();
+            let (mut flags, programs, plugins) = line.split();
+            let exposure =
+                Exposure::of_framework(&mut flags.service, &flags.work_dir, has_passwords);
             let run = async |mut config: meros_batch::Config, plugins, shutdown, ready| {
                 config.service.plugins_dir = programs.directory()?;
+                exposure.admit()?;
                 meros_batch::run(config, plugins, shutdown, ready)
                     .await
                     .map_err(|it| it.to_string())

@@ -1,7 +1,7 @@
 //! What the agent is run with: flags, checked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -185,7 +185,7 @@ impl TryFrom<Flags> for Config {
             masters,
             join: flags.join,
             tls: flags.tls,
-            ip: flags.ip,
+            ip: flags.ip.unwrap_or(Ipv4Addr::LOCALHOST.into()),
             port: flags.port,
             advertise_ip: flags.advertise_ip,
             advertise_port: flags.advertise_port,

@@ -32,10 +32,10 @@ pub struct Flags {
     #[arg(long, env = "MEROS_AGENT_TLS", value_name = "off|prefer|require", default_value = "off")]
     pub tls: TlsMode,
 
-    /// Address to listen on. When it is unspecified (0.0.0.0), the one that routes to the master is
-    /// announced.
-    #[arg(long, env = "MEROS_IP", default_value = "0.0.0.0")]
-    pub ip: IpAddr,
+    /// Address to listen on. Default: 0.0.0.0 with credentials or --allow-anonymous, otherwise 127.0.0.1.
+    /// With 0.0.0.0, the one that routes to the master is announced.
+    #[arg(long, env = "MEROS_IP")]
+    pub ip: Option<IpAddr>,
 
     /// Port to listen on; 0 takes a free one.
     #[arg(long, env = "MEROS_PORT", default_value_t = 5051)]
@@ -49,7 +49,7 @@ pub struct Flags {
     #[arg(long, env = "MEROS_ADVERTISE_PORT")]
     pub advertise_port: Option<u16>,
 
-    /// Name under which the host is offered [default: the host's own].
+    /// Name under which the host is offered [default: the host's own]. It is 127.0.0.1 if that is the default of --ip.
     #[arg(long, env = "MEROS_HOSTNAME")]
     pub hostname: Option<String>,
 

@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn the_older_names_of_address_and_port_work_too() {
         let flags = parse(&["--master", "a:1", "--http-address", "127.0.0.1", "--http-port", "1"]);
-        assert_eq!(flags.expect("complete").service.ip, std::net::IpAddr::from([127, 0, 0, 1]));
+        assert_eq!(flags.expect("complete").service.ip, Some([127, 0, 0, 1].into()));
     }
 
     #[test]

@@ -16,5 +16,5 @@ pub use config::{Config, ConfigError};
 pub use flags::Flags;
 pub use measuring::Prometheus;
 pub use meros_runtime::server::Bound;
-pub use meros_service::RunError;
+pub use meros_service::{RunError, ServiceFlags};
 pub use run::run;

@@ -12,6 +12,7 @@ use meros_master_term::identity::Identity;
 use meros_master_term::trust::NAMES_MAX;
 use meros_objects::kinds::network_pool::NetworkPool;
 use meros_plugin_api::secret_resolver::SecretResolver;
+use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::ids::MasterId;
 use meros_proto::resources::{Name, Quantities, Resources, Role};
 use meros_proto::time::Timestamp;
@@ -50,7 +51,7 @@ pub struct Config {
     /// Whether it joins as an observer, which doesn't become a voter by itself.
     pub observe: bool,
     /// The registry version up to which this master supports operations. Lower than the current one
-    /// only in tests.
+    /// only in tests, and while this master is left open.
     pub registry_version: u32,
     /// Whether tools and frameworks must use TLS once there are certificates.
     pub tls_only: bool,
@@ -182,13 +183,14 @@ impl TryFrom<Flags> for Config {
     type Error = ConfigError;
 
     fn try_from(flags: Flags) -> Result<Self, ConfigError> {
+        let ip = flags.ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
         let texts = texts(&flags);
-        let advertised_ip = flags.advertise_ip.unwrap_or_else(|| advertised(flags.ip));
+        let advertised_ip = flags.advertise_ip.unwrap_or_else(|| advertised(ip));
         let client_host = flags.hostname.clone().unwrap_or_else(|| advertised_ip.to_string());
         let hostname = match flags.hostname {
             Some(name) if !host_name::is_usable(&name) => return Err(ConfigError::Hostname(name)),
             Some(name) => name,
-            None => host_name::of_listener(flags.ip),
+            None => host_name::of_listener(ip),
         };
         let mut tls_names =
             [vec![hostname.clone(), advertised_ip.to_string()], flags.tls_names].concat();
@@ -204,17 +206,21 @@ impl TryFrom<Flags> for Config {
         }
         let supplied = SuppliedCertificate::open(flags.tls_certificate, flags.tls_key);
         Ok(Self {
-            listen: SocketAddr::new(flags.ip, flags.port),
+            listen: SocketAddr::new(ip, flags.port),
             advertised_ip,
             advertised_port: flags.advertise_port,
             hostname,
             client_host,
             work_dir: flags.work_dir,
             init: flags.init,
+            // The other masters then wait with finalizing as for one of the previous release.
+            registry_version: match flags.guard.is_left_open {
+                true => ClusterVersion::OLDEST.0,
+                false => flags.registry_version,
+            },
             guard: flags.guard,
             join: flags.join,
             observe: flags.observe,
-            registry_version: flags.registry_version,
             tls_only: flags.tls == Tls::Require,
             tls_names,
             supplied_certificate: supplied.map_err(ConfigError::Tls)?,
@@ -272,7 +278,7 @@ impl TryFrom<Flags> for Config {
 fn texts(flags: &Flags) -> BTreeMap<String, String> {
     let secs = |span: Duration| format!("{}secs", span.as_secs_f64());
     let all = [
-        ("ip", Some(flags.ip.to_string())),
+        ("ip", flags.ip.map(|ip| ip.to_string())),
         ("port", Some(flags.port.to_string())),
         ("advertise_ip", flags.advertise_ip.map(|ip| ip.to_string())),
         ("advertise_port", flags.advertise_port.map(|port| port.to_string())),
@@ -364,14 +370,15 @@ mod tests {
 
     #[test]
     fn the_advertised_address_is_never_unspecified() {
-        let config = Config::try_from(Flags::default()).expect("the defaults make a configuration");
+        let flags = Flags { ip: Some(Ipv4Addr::UNSPECIFIED.into()), ..Flags::default() };
+        let config = Config::try_from(flags).expect("the defaults make a configuration");
         assert!(!config.advertised_ip.is_unspecified());
         assert!(!config.hostname.is_empty());
     }
 
     #[test]
     fn a_configured_address_is_advertised_unchanged() {
-        let flags = Flags { ip: IpAddr::from([127, 0, 0, 1]), ..Flags::default() };
+        let flags = Flags { ip: Some(IpAddr::from([127, 0, 0, 1])), ..Flags::default() };
         let config = Config::try_from(flags).expect("loopback makes a configuration");
         assert_eq!(config.advertised_ip, IpAddr::from([127, 0, 0, 1]));
         assert_eq!(config.hostname, "127.0.0.1");

@@ -32,9 +32,9 @@ pub enum Tls {
 
 #[derive(Debug, Clone, PartialEq, clap::Args)]
 pub struct Flags {
-    /// Address to listen on.
-    #[arg(long, env = "MEROS_IP", value_name = "ADDRESS", default_value = "0.0.0.0")]
-    pub ip: IpAddr,
+    /// Address to listen on. Default: 0.0.0.0 with credentials or --allow-anonymous, otherwise 127.0.0.1.
+    #[arg(long, env = "MEROS_IP", value_name = "ADDRESS")]
+    pub ip: Option<IpAddr>,
 
     /// Port for HTTP and for agents; 0 takes any free one.
     #[arg(long, env = "MEROS_PORT", default_value_t = 5050)]
@@ -321,7 +321,7 @@ impl Default for Flags {
     /// The same values as without arguments and variables.
     fn default() -> Self {
         Self {
-            ip: IpAddr::from([0, 0, 0, 0]),
+            ip: None,
             port: 5050,
             advertise_ip: None,
             advertise_port: None,

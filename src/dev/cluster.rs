@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Parser};
+use meros_agent::Inventory;
 use meros_cli::Failure;
 use meros_plugin_api::Plugins;
 use meros_plugin_api::container_runtime::RuntimeFactory;
@@ -20,7 +21,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::networks::Networks;
-use super::{Flags, ports};
+use super::{Flags, ports, report};
+use crate::exposure::note::{self, Kind, Reach};
 
 /// Ports, directory and size of the cluster.
 pub(super) struct Plan {
@@ -41,7 +43,7 @@ pub(super) struct Plan {
     marathon_words: Vec<String>,
     plugins_dir: Option<Directory>,
     pub(super) networks: Networks,
-    /// Removed at the end.
+    /// Removed at the end, unless it has volumes.
     temporary: Option<TempDir>,
 }
 
@@ -100,11 +102,31 @@ impl Plan {
             temporary,
         })
     }
+
+    /// The work directory of one role, with its note.
+    fn folder_of(&self, kind: Kind, name: &str) -> String {
+        let folder = self.work_dir.join(name);
+        note::write(kind, &folder, Reach::Loopback);
+        text(&folder)
+    }
+
+    /// Whether an agent has the data of a volume. One whose log can't be read may have.
+    fn has_volumes(&self) -> bool {
+        (1..=self.agents).any(|number| {
+            let agent = self.work_dir.join(format!("agent-{number}"));
+            let inventory = tempfile::tempdir_in(&self.work_dir)
+                .and_then(|scratch| Inventory::read(&agent, scratch.path()));
+            !inventory.is_ok_and(|it| it.volumes == 0 && it.named_volumes.is_empty())
+        })
+    }
 }
 
 impl Drop for Plan {
     fn drop(&mut self) {
-        if let Some(directory) = &self.temporary {
+        let Some(directory) = self.temporary.take() else { return };
+        if self.has_volumes() {
+            report::kept_volumes(&directory.keep(), self.agents);
+        } else {
             // What can't be removed is left to the system's cleaning of temporary files.
             let _ = meros_agent::remove_tree(directory.path());
         }
@@ -240,7 +262,7 @@ async fn start_master(plan: &Plan, group: &mut Group) -> Result<SocketAddr, Fail
         ("--ip", "127.0.0.1".to_owned()),
         ("--hostname", "127.0.0.1".to_owned()),
         ("--port", plan.master_port.to_string()),
-        ("--work-dir", text(&plan.work_dir.join("master"))),
+        ("--work-dir", plan.folder_of(Kind::Master, "master")),
     ];
     if let Networks::On { pool, .. } = &plan.networks {
         given.push(("--network-pool", pool.clone()));
@@ -275,7 +297,7 @@ async fn start_agents(
     let credentials = super::docker_flags()?.docker_config;
     let mut addresses = Vec::new();
     for (number, task_ports) in (1..=plan.agents).zip(&plan.task_ports) {
-        let work_dir = plan.work_dir.join(format!("agent-{number}"));
+        let work_dir = plan.folder_of(Kind::Agent, &format!("agent-{number}"));
         let mut offered = format!("{}-{}", task_ports.start(), task_ports.end());
         if number == 1 && !well_known.is_empty() {
             offered = format!("{well_known},{offered}");
@@ -286,7 +308,7 @@ async fn start_agents(
             ("--ip", format!("127.0.0.{number}")),
             ("--hostname", format!("127.0.0.{number}")),
             ("--port", "0".to_owned()),
-            ("--work-dir", text(&work_dir)),
+            ("--work-dir", work_dir),
             ("--resources", resources),
             ("--attributes", format!("rack:r{number}")),
             ("--executor-environment-variables", environment.clone()),
@@ -386,7 +408,7 @@ fn framework_flags(
         ("--hostname", "127.0.0.1".to_owned()),
         ("--port", port.to_string()),
         ("--state", "file".to_owned()),
-        ("--work-dir", text(&plan.work_dir.join(folder))),
+        ("--work-dir", plan.folder_of(Kind::Framework, folder)),
     ]
 }
 

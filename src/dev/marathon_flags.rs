@@ -9,7 +9,8 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 /// Options that the cluster sets itself, by their ids.
-const SET_BY_CLUSTER: [&str; 12] = [
+const SET_BY_CLUSTER: [&str; 13] = [
+    "allow_anonymous",
     "master",
     "ip",
     "port",

@@ -1,8 +1,9 @@
 //! `meros dev`: a whole cluster in one process, on loopback, with apps deployed on it.
 //!
 //! Starts the roles ([`cluster`]), deploys the given files through Marathon's API, prints the result
-//! ([`report`]), and ends all tasks and roles at a signal.
+//! ([`report`]), and ends all tasks and roles at a signal. It serves only some [`clients`].
 
+mod clients;
 mod cluster;
 mod marathon_flags;
 mod networks;
@@ -22,6 +23,7 @@ use meros_sdk::http::Method;
 use tokio_util::sync::CancellationToken;
 
 use crate::{EXIT_NOT_STARTED, containerizers, file_limit, signal, telemetry};
+use clients::Clients;
 use cluster::{Cluster, Plan};
 use marathon_flags::MarathonFlags;
 use networks::Networks;
@@ -36,9 +38,12 @@ pub(crate) struct Flags {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=64))]
     agents: u8,
     /// Directory for all state: apps are still there at the next start with it [default: a
-    /// temporary one, removed at the end]
+    /// temporary one, removed at the end unless it has volumes]
     #[arg(long, value_name = "DIR")]
     work_dir: Option<PathBuf>,
+    /// Also serve the users with these ids, who can then run commands as you [default: only root and you]
+    #[arg(long, value_name = "UID,...", value_delimiter = ',')]
+    allow_user: Vec<u32>,
     /// Port of the master [default: 5050, or the next free one]
     #[arg(long, value_name = "PORT")]
     master_port: Option<u16>,
@@ -87,6 +92,8 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(EXIT_NOT_STARTED, error),
     };
+    let clients = Clients::new(&flags.allow_user);
+    meros_runtime::local_clients::restrict(clients.clone());
     runtime.block_on(async {
         let (plan, shutdown) = match (Plan::of(flags, runtimes, registry), signal::shutdown()) {
             (Ok(plan), Ok(shutdown)) => (plan, shutdown),
@@ -97,6 +104,7 @@ pub(crate) fn run(flags: Flags) -> ExitCode {
             Ok(cluster) => cluster,
             Err(failure) => return fail(EXIT_NOT_STARTED, failure),
         };
+        clients.add_agents(&cluster.agents);
         let served = serve(&mut cluster, &plan.networks, apps, &shutdown).await;
         outln!("\nstopping: tasks are being ended");
         let stopped = cluster.stop().await;

@@ -1,5 +1,7 @@
 //! What `meros dev` prints.
 
+use std::path::Path;
+
 use meros_cli::{Api, Failure, Table, outln};
 use serde::Deserialize;
 
@@ -34,6 +36,16 @@ pub(super) fn how_to_submit(cluster: &Cluster, stored_apps: usize) {
         cluster.marathon
     );
     outln!("Ctrl-C stops the cluster");
+}
+
+/// Says that the temporary `folder` of a cluster with so many agents isn't removed.
+pub(super) fn kept_volumes(folder: &Path, agents: u8) {
+    let folder = folder.display();
+    outln!(
+        "the cluster has volumes, so its files stay until your system cleans its temporary ones"
+    );
+    outln!("  to go on:       meros dev --agents {agents} --work-dir {folder}");
+    outln!("  to delete all:  rm -r {folder}");
 }
 
 #[derive(Debug, Deserialize)]

@@ -23,6 +23,7 @@ use rustix::fs::Mode;
 
 use super::env_file;
 use super::role::{DATA, Role, Settings};
+use crate::exposure::note;
 
 pub(super) const ETC: &str = "/etc/meros";
 pub(super) const FOLDER: &str = "/etc/meros/cluster";
@@ -232,8 +233,8 @@ pub(super) fn is_in_use(role: Role) -> Result<bool, Failure> {
 
 /// Whether a role has run in this directory.
 pub(super) fn has_state(work_dir: &Path) -> bool {
-    let mut entries = fs::read_dir(work_dir).into_iter().flatten().flatten();
-    entries.any(|entry| entry.file_name() != "lock" && entry.file_name() != "lost+found")
+    let mut names = fs::read_dir(work_dir).into_iter().flatten().flatten().map(|it| it.file_name());
+    names.any(|name| name != "lock" && name != "lost+found" && !note::is_note(&name))
 }
 
 pub(super) fn identity_file(role: Role) -> Result<PathBuf, Failure> {

@@ -32,6 +32,7 @@ use super::services::{Services, require};
 use super::supervisor::Supervisor;
 use super::{contexts, systemd, users};
 use crate::doctor;
+use crate::exposure::note::{self, Kind, LastStart, Reach};
 
 const AFTER_REMOVAL: &str =
     "A host that was removed joins again after `meros leave --force`, which ends its tasks";
@@ -485,11 +486,20 @@ fn store_context(masters: &Masters) -> Result<(), Failure> {
 }
 
 fn find(role: Role, options: &Options) -> Result<Found, Failure> {
-    let operators = host::operators_settings(role)?;
+    let mut operators = host::operators_settings(role)?;
     let own = host::roles().contains(&role).then(|| host::own_settings(role)).transpose()?;
     let settings =
         operators.under(&own.clone().unwrap_or_default()).under(&plan::named_by(options, role)?);
     let work_dir = settings.work_dir(role);
+    let kind = match role {
+        Role::Master => Kind::Master,
+        Role::Agent => Kind::Agent,
+        Role::Marathon | Role::Batch | Role::Gateway => Kind::Framework,
+    };
+    let is_default = own.is_none() && operators.get("IP").is_none();
+    if is_default && note::read(kind, &work_dir) == LastStart::Noted(Reach::Loopback) {
+        operators.set("IP", "127.0.0.1");
+    }
     Ok(Found {
         operators,
         own,

@@ -43,7 +43,7 @@ impl Member {
         let address = ["--ip", &host.address, "--hostname", &host.address];
         // All hosts have the same name, which Marathons must cope with.
         let address = address.iter().filter(|_| role != "marathon");
-        let own = [role, "--work-dir", &work_dir];
+        let own = [role, "--allow-anonymous", "--work-dir", &work_dir];
         let arguments =
             own.iter().chain(address).chain(more).map(|argument| (*argument).to_owned()).collect();
         let log = folder.join(format!("{name}.log"));

@@ -113,7 +113,7 @@ class Cluster(ExitStack):
 
     def role(self, name: str, *arguments: str, stop: int = signal.SIGTERM) -> subprocess.Popen[bytes]:
         with (self.home / f"{name}.log").open("a") as log:
-            line = [BINARY, *arguments, "--hostname", "127.0.0.1", "--work-dir", self.home / name]
+            line = [BINARY, *arguments, "--allow-anonymous", "--hostname", "127.0.0.1", "--work-dir", self.home / name]
             process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.callback(process.wait, PATIENCE_SECS)
         self.callback(process.send_signal, stop)

@@ -81,6 +81,9 @@ impl Dev {
         self.process.signal(Signal::INT);
         let ended = self.process.ended().await;
         assert_eq!(ended.code, Some(0), "{ended:?}");
+        if let Some((_, with_volumes)) = ended.stdout.split_once("  to delete all:  rm -r ") {
+            meros_agent::remove_tree(with_volumes.trim_end().as_ref()).expect("it can be deleted");
+        }
         self.home.assert_nothing_left(groups);
         assert_log_is_clean(&ended.stderr, allowed);
         self.home

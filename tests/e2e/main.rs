@@ -88,6 +88,7 @@ mod yaml_files;
 mod access;
 mod authority;
 mod certificates;
+mod closed_by_default;
 mod damage;
 mod executors;
 mod extension;

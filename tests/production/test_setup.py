@@ -305,4 +305,4 @@ class Setup(Hosts):
             file = f"/etc/meros/{role}.env"
             if settings is not None:
                 host.run(f"mkdir -p /etc/meros; printf '%s\\n' {settings} >{file}")
-            host.start(role, f"env $(cat {file}) {binary} {role}")
+            host.start(role, f"env MEROS_ALLOW_ANONYMOUS=true $(cat {file}) {binary} {role}")

@@ -253,8 +253,8 @@ class Upgrades(UnderLoad):
         one = self.one
         with self.logs_on_failure():
             shutil.copy(self.first, program(one))
-            one.start("master", f"{program(one)} master")
-            one.start("agent", f"{program(one)} agent --master {one.address}:{PORT} --containerizers mesos")
+            one.start("master", f"{program(one)} master --allow-anonymous")
+            one.start("agent", f"{program(one)} agent --allow-anonymous --master {one.address}:{PORT} --containerizers mesos")
             eventually(one, f"{MEROS} agents | grep active")
             self.assert_refused(one, self.line(f"--package {self.second}"), "it was set up by hand")
             self.assert_refused(one, f"upgrade-host --package {self.second}", "hasn't set this host up")

@@ -93,7 +93,7 @@ impl Lan {
         let master = |number: u8, more: &str| {
             let work_dir = home.join(&format!("master-{number}"));
             format!(
-                "{meros} master --ip {HUB} --hostname {HUB} --port 505{number} --work-dir {work_dir} {more} {}",
+                "{meros} master --allow-anonymous --ip {HUB} --hostname {HUB} --port 505{number} --work-dir {work_dir} {more} {}",
                 plan.master_flags
             )
         };
@@ -126,7 +126,7 @@ impl Lan {
             };
             let line = format!(
                 "env DBUS_SYSTEM_BUS_ADDRESS={BUS} \
-                 nsenter --net={namespace} {meros} agent {way_in} --ip {address} --hostname {address} \
+                 nsenter --net={namespace} {meros} agent --allow-anonymous {way_in} --ip {address} --hostname {address} \
                  --work-dir {namespace}-agent {runtimes} --anonymous-exec --no-cgroups --recovery-timeout 1mins \
                  --resources cpus:40;mem:8000;disk:4000;ports:[21000-21999] --dns-upstream {}:{} {}",
                 UPSTREAM.0, UPSTREAM.1, plan.agent_flags
@@ -135,7 +135,7 @@ impl Lan {
         }
         registered(&masters[0].role.api, hosts.len()).await;
         let line = format!(
-            "{meros} marathon --ip {HUB} --hostname {HUB} --master {HUB}:5050 --work-dir {}",
+            "{meros} marathon --allow-anonymous --ip {HUB} --hostname {HUB} --master {HUB}:5050 --work-dir {}",
             home.join("marathon")
         );
         let marathon = Member::start(&home, line).await.role;
@@ -151,7 +151,7 @@ impl Lan {
     pub(crate) async fn start_batch(&self) -> Role {
         let (meros, work_dir) = (env!("CARGO_BIN_EXE_meros"), self.home.join("batch"));
         let line = format!(
-            "{meros} batch --ip {HUB} --hostname {HUB} --master {HUB}:5050 --work-dir {work_dir}"
+            "{meros} batch --allow-anonymous --ip {HUB} --hostname {HUB} --master {HUB}:5050 --work-dir {work_dir}"
         );
         let batch = Member::start(&self.home, line).await.role;
         until("the batch framework", async || {

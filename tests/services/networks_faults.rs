@@ -35,7 +35,7 @@ async fn traffic_and_isolation_outlast_agents_masters_and_a_flush() {
 
     let (meros, second) = (env!("CARGO_BIN_EXE_meros"), lan.home.join("second"));
     let line = format!(
-        "{meros} agent --master {HUB}:5050 --ip {} --port 0 --no-dns --load-balancer none",
+        "{meros} agent --allow-anonymous --master {HUB}:5050 --ip {} --port 0 --no-dns --load-balancer none",
         near.address
     );
     let refusal = near.shell(&format!("! {line} --work-dir {second} --cluster-network 2>&1"));

@@ -79,6 +79,7 @@ pub(super) fn runtime_features(
         (true, meros_namespaces::CONFINES_FETCHES),
         (true, meros_namespaces::CONFINES_EXECUTORS),
         (config.containers.userns_remap.is_some() || !is_root, meros_namespaces::MAPS_ROOT),
+        (config.guard.is_left_open, meros_access::LEFT_OPEN),
     ];
     let has = has.into_iter().filter(|(has, _)| *has).map(|(_, name)| name.to_owned());
     let architecture =

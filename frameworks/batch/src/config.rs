@@ -13,8 +13,9 @@ pub const PORT: u16 = meros_runtime::host_name::BATCH_PORT;
 /// The flags of the batch framework.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Flags {
+    /// What all frameworks have.
     #[command(flatten)]
-    service: ServiceFlags,
+    pub service: ServiceFlags,
 
     /// Port of the REST APIs; 0 takes any free one.
     #[arg(long, alias = "http-port", env = "MEROS_PORT", default_value_t = PORT)]
@@ -27,7 +28,7 @@ pub struct Flags {
         value_name = "DIR",
         default_value = "/var/lib/meros/batch"
     )]
-    work_dir: PathBuf,
+    pub work_dir: PathBuf,
 
     /// The framework's name. Processes with the same name share their jobs and elect a leader.
     #[arg(

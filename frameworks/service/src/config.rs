@@ -1,6 +1,6 @@
 //! The settings that all frameworks have: what the flags leave open is looked up here.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -88,15 +88,16 @@ impl ServiceConfig {
             *master = host_name::with_port(master, host_name::MASTER_PORT);
             Address::parse(master).map_err(ConfigError::Master)?;
         }
+        let ip = flags.ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
         let hostname = match &flags.hostname {
             Some(name) if !host_name::is_usable(name) => {
                 return Err(ConfigError::Hostname(name.clone()));
             }
             Some(name) => name.clone(),
-            None => host_name::of_listener(flags.ip),
+            None => host_name::of_listener(ip),
         };
         Ok(Self {
-            listen: SocketAddr::new(flags.ip, port),
+            listen: SocketAddr::new(ip, port),
             hostname,
             credential: credential(&flags)?,
             http: flags.http,

@@ -30,15 +30,9 @@ pub struct ServiceFlags {
     )]
     pub master: Vec<String>,
 
-    /// Address to listen on.
-    #[arg(
-        long,
-        alias = "http-address",
-        env = "MEROS_IP",
-        value_name = "ADDRESS",
-        default_value = "0.0.0.0"
-    )]
-    pub ip: IpAddr,
+    /// Address to listen on. Default: 0.0.0.0 with credentials or --allow-anonymous, otherwise 127.0.0.1.
+    #[arg(long, alias = "http-address", env = "MEROS_IP", value_name = "ADDRESS")]
+    pub ip: Option<IpAddr>,
 
     /// Name under which clients and the master reach this process, when the host's own isn't known
     /// to them.

@@ -4,8 +4,9 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use meros_access::Guard;
+use meros_access::{Guard, LEFT_OPEN};
 use meros_proto::time::Now;
+use meros_proto::v1::Label;
 use meros_proto::v1::framework_info::{Capability, capability};
 use meros_runtime::clock::Clock;
 use meros_runtime::tls::accept::TlsMode;
@@ -90,6 +91,10 @@ pub(crate) async fn lead<F: Framework>(
 
     let (id, roles) = F::subscription(&core);
     let mut options = scheduler::options(config, id, roles, &leader_state.own);
+    if config.http.guard.is_left_open {
+        let label = Label { key: Some(LEFT_OPEN.to_owned()), value: None };
+        options.framework.labels.get_or_insert_default().labels.push(label);
+    }
     let has_tls = leader_state.tls != TlsMode::Off;
     Announcement { party: F::NAMES.party, address: process.address, has_tls }
         .add_to(&mut options.framework);

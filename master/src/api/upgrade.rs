@@ -1,6 +1,7 @@
 //! `GET /masters/upgrade` shows what an upgrade waits for, and `POST /masters/finalize` ends it.
 
 use http::StatusCode;
+use meros_access::LEFT_OPEN;
 use meros_api::masters::{FinalizeOrder, Pending, Upgrade};
 use meros_master_core::registry::VERSION;
 use meros_master_core::{Answer, Input, Snapshot};
@@ -17,6 +18,8 @@ use crate::api::{Api, gateways, scheduler};
 
 /// How many processes a refusal names.
 const NAMED_MAX: usize = 10;
+/// The reason of a role that the previous release has left open.
+const IS_OPEN: &str = "is open to everybody: restart it with credentials or --allow-anonymous";
 
 pub(super) async fn show(api: &Api, request: &Request) -> Result<Response, Rejection> {
     let upgrade = read(api, request).await?;
@@ -34,13 +37,15 @@ pub(super) async fn finalize(
             Rejection::new(StatusCode::BAD_REQUEST, format!("Failed to parse the order: {error}"))
         })?,
     };
-    let Upgrade { finalized, pending, .. } = read(api, request).await?;
-    if !finalized && !order.force && !pending.is_empty() {
+    let Upgrade { finalized, mut pending, .. } = read(api, request).await?;
+    pending.retain(|process| !order.force || process.reason == IS_OPEN);
+    if !finalized && !pending.is_empty() {
         return Ok(respond::text(StatusCode::CONFLICT, refusal(&pending)));
     }
     Ok(match api.ask(true, |reply| Input::FinalizeUpgrade { reply }).await {
         Ok(Answer::Refused(why)) if !finalized => {
-            respond::text(StatusCode::CONFLICT, format!("The upgrade can't be finalized: {why}"))
+            let text = format!("The upgrade can't be finalized: {why}; or it {IS_OPEN}");
+            respond::text(StatusCode::CONFLICT, text)
         }
         Ok(_) => respond::empty(StatusCode::OK),
         failed => scheduler::respond_with(failed),
@@ -68,7 +73,7 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
 
     let mut pending = Vec::new();
     if version_of_masters(api) < VERSION {
-        let reason = "runs an earlier release, or hasn't answered yet".to_owned();
+        let reason = format!("runs an earlier release, hasn't answered yet, or {IS_OPEN}");
         pending.push(Pending {
             role: "master".to_owned(),
             name: "at least one".to_owned(),
@@ -90,7 +95,10 @@ async fn read(api: &Api, request: &Request) -> Result<Upgrade, Rejection> {
 fn pending_agents(snapshot: &Snapshot) -> impl Iterator<Item = Pending> {
     let registered = snapshot.agents.iter().filter_map(|agent| {
         let name = agent.spec.hostname.to_string();
-        unless_upgraded("agent", name, agent.spec.release.as_deref())
+        match agent.spec.runtimes.iter().any(|entry| entry == LEFT_OPEN) {
+            true => Some(left_open("agent", name)),
+            false => unless_upgraded("agent", name, agent.spec.release.as_deref()),
+        }
     });
     let recovered = snapshot.recovered_agents.iter().map(|agent| &agent.id);
     let absent = recovered.chain(snapshot.unreachable_agents.iter().map(|(id, _)| id));
@@ -117,8 +125,16 @@ fn pending_frameworks(snapshot: &Snapshot) -> impl Iterator<Item = Pending> {
         let info = kept(&framework.spec.raw);
         Announcement::of(&info)?;
         let name = framework.spec.name.to_string();
-        unless_upgraded("framework", name, Announcement::release_of(&info))
+        let mut labels = info.labels.iter().flat_map(|all| &all.labels);
+        match labels.any(|label| label.key() == LEFT_OPEN) {
+            true => Some(left_open("framework", name)),
+            false => unless_upgraded("framework", name, Announcement::release_of(&info)),
+        }
     })
+}
+
+fn left_open(role: &str, name: String) -> Pending {
+    Pending { role: role.to_owned(), name, reason: IS_OPEN.to_owned() }
 }
 
 fn unless_upgraded(role: &str, name: String, release: Option<&str>) -> Option<Pending> {
@@ -137,5 +153,5 @@ fn refusal(pending: &[Pending]) -> String {
     if pending.len() > NAMED_MAX {
         parts.push(format!("and {} more", pending.len() - NAMED_MAX));
     }
-    format!("Not all processes run release {MEROS_VERSION}: {}", parts.join("; "))
+    format!("Not all processes are ready for release {MEROS_VERSION}: {}", parts.join("; "))
 }

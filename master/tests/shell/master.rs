@@ -41,7 +41,7 @@ impl TestMaster {
         plugins: Plugins,
     ) -> Result<Self, RunError> {
         let flags = Flags {
-            ip: IpAddr::V4(Ipv4Addr::LOCALHOST),
+            ip: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)),
             port,
             work_dir: work_dir.to_owned(),
             cluster: Some("test".to_owned()),

@@ -2,6 +2,10 @@
 
 use std::path::PathBuf;
 
+/// How a role that [is left open](GuardFlags::is_left_open) tells the masters so: an agent among its runtimes'
+/// entries, a framework as the key of a label.
+pub const LEFT_OPEN: &str = "meros.left-open";
+
 /// Where a role's users come from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Access {
@@ -18,6 +22,14 @@ pub struct GuardFlags {
     /// Who may use the API. `cluster` needs a cluster with certificates.
     #[arg(long, env = "MEROS_ACCESS", value_name = "files|cluster", default_value = "files")]
     pub access: Access,
+
+    /// Serve other hosts without credentials. Everybody who reaches the cluster can then run commands on its agents.
+    #[arg(long, env = "MEROS_ALLOW_ANONYMOUS")]
+    pub allow_anonymous: bool,
+
+    /// The role serves other hosts without credentials only because it did so with the previous release.
+    #[arg(skip)]
+    pub is_left_open: bool,
 
     /// Append a line of JSON to this file for each change and each denied request.
     #[arg(long, env = "MEROS_AUDIT_LOG", value_name = "FILE")]

@@ -38,7 +38,7 @@ pub use cluster::Member;
 pub use credentials::{Credentials, CredentialsError};
 pub use failures::Failures;
 pub use firewall::disabled_endpoints;
-pub use flags::{Access, GuardFlags};
+pub use flags::{Access, GuardFlags, LEFT_OPEN};
 pub use guard::{Guard, GuardError};
 pub use random::random;
 pub use refusal::Refusal;

@@ -1,8 +1,9 @@
 //! Finds the other end of a TCP connection on this host, to learn who has made it. Blocks briefly.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use crate::process_tree;
@@ -22,11 +23,12 @@ impl ClientSocket {
     /// The socket from `client` to `server` in the network namespace of the process `pid`.
     pub fn find(pid: i32, client: SocketAddr, server: SocketAddr) -> Option<Self> {
         let wanted = [client, server].map(canonical);
+        let port = format!(":{:04X} ", client.port());
         // Java connects to IPv4 addresses with IPv6 sockets.
         ["tcp", "tcp6"].repeat(ATTEMPTS).into_iter().find_map(|table| {
             let file = File::open(format!("/proc/{pid}/net/{table}")).ok()?;
-            let mut rows = BufReader::new(file).lines().map_while(Result::ok);
-            rows.find_map(|row| Self::of_row(&row, wanted))
+            let rows = BufReader::new(file).lines().map_while(Result::ok);
+            rows.filter(|row| row.contains(&port)).find_map(|row| Self::of_row(&row, wanted))
         })
     }
 
@@ -46,6 +48,15 @@ impl ClientSocket {
         process_tree::processes(root).any(|pid| {
             let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
             files.any(|file| fs::read_link(file.path()).is_ok_and(|it| it == Path::new(&name)))
+        })
+    }
+
+    /// Whether that tree has a process of the socket's user whose open files the caller may not list.
+    pub fn may_be_hidden_in_tree(self, root: i32) -> bool {
+        process_tree::processes(root).any(|pid| {
+            let files = fs::read_dir(format!("/proc/{pid}/fd"));
+            files.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+                && fs::metadata(format!("/proc/{pid}")).is_ok_and(|it| it.uid() == self.uid)
         })
     }
 }

@@ -29,6 +29,7 @@ pub mod backoff;
 pub mod byte_limit;
 pub mod follow;
 pub mod host_name;
+pub mod local_clients;
 pub mod logging;
 pub mod metrics;
 pub mod private;

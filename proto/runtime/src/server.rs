@@ -35,6 +35,7 @@ use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::http::browser::{BrowserPolicy, Verdict};
 use crate::http::with_code;
+use crate::local_clients;
 use crate::revocation::Revocation;
 use crate::tls::Party;
 use crate::tls::accept::{Opened, PlainException, Security, TLS_REQUIRED, open};
@@ -329,6 +330,19 @@ async fn serve_accepted(
     }
     let Ok(own) = stream.local_addr() else { return };
     connection.own = own;
+    let admitted = tokio::select! {
+        admitted = local_clients::admit(connection.peer, own) => admitted,
+        () = connection.cut.cancelled() => return,
+    };
+    if let Err(why) = admitted {
+        let refuse = move |_: Request<Incoming>| {
+            ok::<_, Infallible>(text_answer(StatusCode::FORBIDDEN, why.clone()))
+        };
+        let refusing = BoxCloneService::new(tower::service_fn(refuse));
+        // Boxed, so that admitted connections don't keep the room for it.
+        return Box::pin(serve_http(stream, Transport::Plain, connection, refusing, shutdown))
+            .await;
+    }
     let peer = connection.peer.ip().to_canonical();
     connection.is_local = peer.is_loopback() || peer == own.ip().to_canonical();
     let mut shut_out = None;

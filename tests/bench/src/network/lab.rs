@@ -27,7 +27,7 @@ pub(super) enum Tunnel {
 
 impl Lab {
     pub(super) async fn start(place: &Place, tunnel: Tunnel, hosts: usize) -> anyhow::Result<Self> {
-        let cluster = place.master_with(&["--ip", "0.0.0.0"]).await?;
+        let cluster = place.master_with(&["--ip", "0.0.0.0", "--allow-anonymous"]).await?;
         let master = Caller::new(format!("http://{}", cluster.address), None);
         let mut lab =
             Self { agents: Vec::new(), marathon: Marathon::start(cluster).await?, master };
@@ -50,7 +50,7 @@ impl Lab {
         let before = cluster.metric("master/slaves_connected").await?;
         let line = format!(
             "agent --master={HUB}:{} --ip={address} --hostname={address} --port={AGENT_PORT} \
-             --cluster-network --no-cgroups --resources=cpus:20;mem:8000",
+             --allow-anonymous --cluster-network --no-cgroups --resources=cpus:20;mem:8000",
             cluster.address.port(),
             address = host.address,
         );

@@ -50,6 +50,7 @@ pub(crate) async fn run(flags: &Flags, place: &Place, report: &mut Report) -> an
         "agent",
         &master,
         &ip,
+        "--allow-anonymous",
         &work_dir,
         "--resources=cpus:0;mem:0;disk:0;ports:[]",
         "--no-cgroups",

@@ -50,7 +50,7 @@ pub(crate) struct Flags {
     /// Let all roles use this release's formats. After that, the previous release can't be started again
     #[arg(long)]
     finalize: bool,
-    /// Leave out agents that are absent. With --finalize, wait only for the masters
+    /// Leave out agents that are absent. With --finalize, wait only for the masters and for open roles
     #[arg(long, conflicts_with = "status")]
     force: bool,
     #[command(flatten)]

@@ -60,7 +60,7 @@ fn explain(failure: Failure) -> Failure {
     if failure.has_status(StatusCode::NOT_FOUND) {
         Failure::new(versions::too_old("the leading master's release"))
     } else if failure.has_status(StatusCode::CONFLICT) {
-        failure.hint("`meros upgrade --status` lists them; --force waits only for the masters")
+        failure.hint("`meros upgrade --status` lists them; --force waits only for the masters and for open roles")
     } else {
         failure
     }
