@@ -30,6 +30,7 @@ pub mod byte_limit;
 pub mod disk_probe;
 pub mod follow;
 pub mod host_name;
+pub mod local_clients;
 pub mod logging;
 pub mod metrics;
 pub mod private;
