@@ -15,6 +15,7 @@ use rustix::event::{Timespec, epoll};
 use super::{
     build, cgroups,
     connection::Connection,
+    freezer::Freezer,
     options::Options,
     peers::{self, Heard, Peers},
     reap,
@@ -54,6 +55,7 @@ pub(crate) struct EventLoop {
     signals: OwnedFd,
     peers: Peers,
     tasks: Tasks,
+    freezer: Freezer,
     /// The program that replaces this one as soon as no start is in progress.
     successor: Option<Successor>,
     /// Without an agent: when to give up waiting for one.
@@ -88,6 +90,7 @@ impl EventLoop {
             signals,
             peers,
             tasks,
+            freezer: Freezer::default(),
             successor: None,
             end_by: None,
             said_ended: false,
@@ -142,6 +145,7 @@ impl EventLoop {
                 }
             }
             self.peers.expire(now);
+            self.freezer.thaw_due(now);
             self.tasks.due(now);
             self.tasks.give_up_overdue(now);
             if self.alone_until.is_some_and(|until| until <= now) {
@@ -174,6 +178,7 @@ impl EventLoop {
         let next = [
             self.tasks.next_timer(),
             self.peers.next_expiry(),
+            self.freezer.next_deadline(),
             self.alone_until,
             self.end_by,
             self.batch_until,
@@ -217,10 +222,15 @@ impl EventLoop {
                 self.tasks.workers.pause();
                 self.successor = Some(Successor { program, args });
             }
+            Order::Freeze { group, limit_ms } => {
+                self.freezer.freeze(cgroups::path(&group), now + Duration::from_millis(limit_ms));
+            }
+            Order::Thaw { group } => self.freezer.thaw(cgroups::path(&group)),
         }
     }
 
     fn lose_agent(&mut self, now: Instant) {
+        self.freezer.thaw_all();
         if self.end_by.is_none() {
             let keeps_nothing = self.tasks.is_empty()
                 && self.tasks.ends.is_empty()
@@ -246,6 +256,7 @@ impl EventLoop {
                 }
                 UnderWay::Stuck => "a start is stuck".to_owned(),
                 UnderWay::Nothing => {
+                    self.freezer.thaw_all();
                     self.tasks.take_done(now);
                     let notices = self.watch_new_memory();
                     notices.iter().for_each(|notice| self.peers.send(notice));

@@ -11,7 +11,8 @@
 //! ended tasks, and `ending` ends tasks. `start` starts tasks (`clone` creates each `child`, and
 //! `setup` makes it a container) on the
 //! threads of `workers`; `reap` reaps them; `tree` finds the descendants of a process; `pidfd`
-//! identifies a process and its exit status; `cgroups` creates, empties and removes control groups.
+//! identifies a process and its exit status; `cgroups` creates, empties and removes control groups,
+//! and `freezer` stops their processes for a moment.
 //! `output` copies what tasks write to their sandboxes.
 //! `upgrade` lets another build replace the program, which takes over by a `state_file`.
 //! `executable` keeps containers from changing the program's file.
@@ -58,6 +59,7 @@ pub mod wire;
 pub mod build;
 pub mod cgroups;
 pub mod clone;
+pub mod freezer;
 pub mod output;
 pub mod pidfd;
 pub mod setup;

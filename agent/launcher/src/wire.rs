@@ -15,6 +15,7 @@
 //! | --- | --- |
 //! | 1 | start, kill, end |
 //! | 2 | the list after the greeting; ends kept until they are forgotten; upgrade |
+//! | 3 | freeze, thaw |
 
 mod bytes;
 #[cfg(test)]
@@ -28,7 +29,7 @@ use super::setup::{Setup, SetupStep};
 /// could not know what such a launcher runs.
 pub const PROTOCOL_MIN: u32 = 2;
 /// The highest.
-pub const PROTOCOL_MAX: u32 = 2;
+pub const PROTOCOL_MAX: u32 = 3;
 
 /// The first message of each end.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +90,18 @@ pub enum Order {
         program: Vec<u8>,
         /// The arguments that make it a launcher; the launcher's own follow.
         args: Vec<Vec<u8>>,
+    },
+    /// Stop all processes of a cgroup for a limited time. It has no answer: the cgroup's files tell its state.
+    Freeze {
+        /// The cgroup's directory.
+        group: Vec<u8>,
+        /// Milliseconds until the launcher thaws it by itself.
+        limit_ms: u64,
+    },
+    /// Let the processes of a frozen cgroup go on.
+    Thaw {
+        /// The cgroup's directory.
+        group: Vec<u8>,
     },
 }
 
@@ -217,6 +230,11 @@ impl Hello {
 
     pub fn is_ending(&self) -> bool {
         self.features & Self::ENDING != 0
+    }
+
+    /// Whether the sender knows [`Order::Freeze`] and [`Order::Thaw`].
+    pub fn can_freeze(&self) -> bool {
+        self.protocol_max >= 3
     }
 
     /// This process's greeting.

@@ -1,9 +1,11 @@
 //! Runs the checks of tasks, all at the same time: each task has two at most, and a command of its framework.
+//!
+//! A check has no result if a backup has frozen its task meanwhile.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use meros_agent_base::host::Host;
 use meros_agent_containers::containerizer::{ContainerEvent, Containerizer, Found, WaitStatus};
@@ -11,7 +13,7 @@ use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_containers::task_commands::exec;
 use meros_agent_containers::task_commands::output::{self, Sink};
 use meros_agent_core::Input;
-use meros_agent_core::checks::{Answer, How, Probe, ProbeId};
+use meros_agent_core::checks::{Answer, How, Probe, ProbeId, Purpose};
 use meros_agent_core::exit::Exit;
 use meros_proto::ids::ContainerId;
 use meros_runtime::client::trust;
@@ -112,6 +114,8 @@ pub(crate) struct Checker {
     commands: HashMap<ContainerId, oneshot::Sender<Answer>>,
     /// Their output, also while one that took too long is being killed.
     sinks: HashMap<ContainerId, Sink>,
+    /// The task's container and the beginning of each check that runs.
+    begun: BTreeMap<ProbeId, (ContainerId, Instant)>,
     running: JoinSet<Finished>,
 }
 
@@ -148,6 +152,7 @@ impl Checker {
             tls: Tls::default(),
             commands: HashMap::new(),
             sinks: HashMap::new(),
+            begun: BTreeMap::new(),
             running: JoinSet::new(),
         };
         (checker, CheckerHandle(sender))
@@ -201,6 +206,9 @@ impl Checker {
     fn check(&mut self, probe: Probe) {
         let Probe { id, how, timeout, .. } = &probe;
         let (id, timeout) = (id.clone(), *timeout);
+        if id.purpose != Purpose::Command {
+            self.begun.insert(id.clone(), (probe.of.container.clone(), Instant::now()));
+        }
         let live = self.containerizer.get(&probe.of.container);
         let container = live.clone().filter(|it| it.has_own_network());
         match how {
@@ -277,9 +285,14 @@ impl Checker {
             let containerizer = self.containerizer.clone();
             spawn(async move { containerizer.kill_command(command).await });
         }
+        let answer = match self.begun.remove(&finished.probe) {
+            Some((task, began)) if self.containerizer.was_frozen_since(&task, began) => {
+                Answer::Unknown
+            }
+            _ => finished.answer,
+        };
         // The receiver lives as long as the agent takes inputs.
-        let _ =
-            self.answers.send(Input::Checked { probe: finished.probe, answer: finished.answer });
+        let _ = self.answers.send(Input::Checked { probe: finished.probe, answer });
     }
 
     /// The address of a task: its container's own, or on the host's network that of the loopback interface, as with

@@ -51,6 +51,7 @@ pub(super) enum Request {
     Resize { container: ContainerId, limits: Limits },
     Kill { container: ContainerId, grace: Duration },
     Forget { container: ContainerId },
+    Freezer(Order),
     Detach { done: oneshot::Sender<()> },
     Stop { done: oneshot::Sender<()> },
 }
@@ -108,6 +109,10 @@ impl Actor {
             let connected = base.connect_launcher().inspect_err(|_| base.cgroups.withdraw())?;
             let known = connected.told.keys().cloned().collect();
             let survivors = base.survivors(&known);
+            // A launcher that was killed together with its agent has thawed nothing.
+            let groups =
+                survivors.iter().filter_map(|it| base.cgroups.holding(it.container.as_str()));
+            groups.for_each(|group| meros_launcher::freezer::thaw(&group));
             Ok((base, connected, survivors))
         };
         let started = spawn_blocking(blocking).await;
@@ -205,6 +210,7 @@ impl Actor {
                     }
                     Some(Request::Kill { container, grace }) => self.kill(container, grace),
                     Some(Request::Forget { container }) => self.forget(container),
+                    Some(Request::Freezer(order)) => self.order(&order),
                     Some(Request::Detach { done }) => return Outcome::Detached(done),
                     Some(Request::Stop { done }) => self.stop(done),
                     None => return Outcome::Dropped,

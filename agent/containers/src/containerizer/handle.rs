@@ -30,7 +30,7 @@ const EVENT_QUEUE: usize = 1024;
 pub struct Containerizer {
     requests: mpsc::UnboundedSender<Request>,
     notices: Arc<[String]>,
-    provisioner: Arc<Provisioner>,
+    pub(super) provisioner: Arc<Provisioner>,
     cgroups: Arc<Cgroups>,
 }
 
@@ -165,7 +165,7 @@ impl Containerizer {
         Arc::clone(&self.cgroups)
     }
 
-    fn send(&self, request: Request) {
+    pub(super) fn send(&self, request: Request) {
         // Fails only once the actor ended: after `stop` or `LauncherLost`, both known to the caller.
         let _ = self.requests.send(request);
     }

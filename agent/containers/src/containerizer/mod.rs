@@ -4,7 +4,8 @@
 //! state of every `container`: `launching` prepares sandboxes and orders starts, `launcher_events` takes in what
 //! the launcher process says, which is the parent of the tasks. The `provisioner` makes the
 //! order from a `request`: it gets `images`, chooses the `process_user` and the `command`, and asks all
-//! `isolators`, after `cni` has run its plugins. `session` connects users to a running container.
+//! `isolators`, after `cni` has run its plugins. `session` connects users to a running container,
+//! and `freezing` stops one for a moment.
 //!
 //! Agent and launcher die and come back one without the other. `adopt` is what an agent finds when it
 //! starts, `reconnect` what it does when its launcher dies, `survivors` finds tasks that no launcher
@@ -30,6 +31,7 @@
 mod config;
 mod event;
 mod flags;
+mod freezing;
 mod handle;
 pub mod live;
 mod spec;
@@ -72,6 +74,7 @@ pub use cni::{CniFlags, CniReport};
 pub use config::{ContainerizerConfig, StartError};
 pub use event::{ContainerEvent, Found, WaitStatus};
 pub use flags::{Flags, ImageGcConfig};
+pub use freezing::{FREEZE_MAX, Freezable, Frozen};
 pub use handle::Containerizer;
 pub use isolators::subordinate_ids::in_user_namespace;
 pub use isolators::{

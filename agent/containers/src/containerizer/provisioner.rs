@@ -24,6 +24,7 @@ use tracing::warn;
 
 use super::cni::Cni;
 use super::config::{ContainerizerConfig, StartError};
+use super::freezing::Freezes;
 use super::images::Images;
 use super::isolators::{
     self, Cgroups, Container, INIT_PATH, Isolator, Plan, Privileges, Sharing, c_text,
@@ -48,6 +49,7 @@ pub(super) struct Provisioner {
     pub(super) live: LiveContainers,
     /// The launcher knows no setups: it is of 0.1.0, and could not be upgraded so far.
     pub(super) has_first_launcher: AtomicBool,
+    pub(super) freezes: Freezes,
     config: ContainerizerConfig,
     cgroups: Arc<Cgroups>,
     isolators: Vec<Box<dyn Isolator>>,
@@ -77,6 +79,7 @@ impl Provisioner {
             cni: Cni::new(&config),
             live: LiveContainers::default(),
             has_first_launcher: AtomicBool::new(false),
+            freezes: Freezes::default(),
             isolators: isolators::all(&config, cgroups.instance())
                 .map_err(StartError::Isolation)?,
             config,
@@ -88,6 +91,7 @@ impl Provisioner {
 
     pub(super) fn note_launcher(&self, hello: &Hello) {
         self.has_first_launcher.store(hello.version == "0.1.0", Ordering::Relaxed);
+        self.freezes.are_possible.store(hello.can_freeze(), Ordering::Relaxed);
     }
 
     pub(super) async fn pull_and_prepare(

@@ -43,6 +43,15 @@ impl Order {
                 w.bytes(program);
                 w.list(args, |w, argument| w.bytes(argument));
             }
+            Self::Freeze { group, limit_ms } => {
+                w.u8(8);
+                w.bytes(group);
+                w.u64(*limit_ms);
+            }
+            Self::Thaw { group } => {
+                w.u8(9);
+                w.bytes(group);
+            }
         });
     }
 
@@ -64,6 +73,8 @@ impl Order {
             5 => Self::Forget { container: r.text()? },
             6 => Self::Keep { recovery_timeout_ms: r.u64()? },
             7 => Self::Upgrade { program: r.bytes()?, args: r.list(Reader::bytes)? },
+            8 => Self::Freeze { group: r.bytes()?, limit_ms: r.u64()? },
+            9 => Self::Thaw { group: r.bytes()? },
             tag => return Err(WireError::UnknownTag(tag)),
         })
     }
@@ -265,6 +276,8 @@ mod tests {
             any::<u64>().prop_map(|recovery_timeout_ms| Order::Keep { recovery_timeout_ms }),
             (any::<Vec<u8>>(), blobs())
                 .prop_map(|(program, args)| Order::Upgrade { program, args }),
+            any::<(Vec<u8>, u64)>().prop_map(|(group, limit_ms)| Order::Freeze { group, limit_ms }),
+            any::<Vec<u8>>().prop_map(|group| Order::Thaw { group }),
         ]
     }
 

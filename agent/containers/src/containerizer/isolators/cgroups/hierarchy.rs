@@ -155,6 +155,22 @@ pub(super) fn tracking(mounts: &[Mount], instance: &str) -> Result<Hierarchy, St
     fallback
 }
 
+/// The directories with a freezer among the lines of a `/proc/PID/cgroup`, in which v2 comes last.
+pub(super) fn freezers(mountinfo: &str, memberships: &str) -> Vec<PathBuf> {
+    let mounts = mounts(mountinfo);
+    let directory = |line: &str| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
+        let mount = mounts.iter().find(|mount| match mount.version {
+            Version::V1 => {
+                controllers == "freezer" && mount.options.iter().any(|it| it == "freezer")
+            }
+            Version::V2 => controllers.is_empty(),
+        })?;
+        Some(mount.path.join(path))
+    };
+    memberships.lines().filter_map(directory).collect()
+}
+
 /// The hierarchy by which systemd knows what belongs to which service.
 pub(super) fn service_manager(mounts: &[Mount]) -> Option<PathBuf> {
     let named = |mount: &&Mount| mount.options.iter().any(|option| option == "name=systemd");
@@ -206,6 +222,13 @@ mod tests {
         assert_eq!(found[0].options, ["rw", "cpu", "cpuacct"]);
         assert_eq!(service_manager(&found), Some("/sys/fs/cgroup/systemd".into()));
         assert_eq!(mounts("garbage\n1 2 - \n - cgroup"), []);
+    }
+
+    #[test]
+    fn a_process_is_frozen_in_the_freezer_of_v1_or_in_the_tree_of_v2() {
+        let mountinfo = format!("{HYBRID}42 31 0:39 / /cold rw - cgroup cgroup rw,freezer");
+        let found = freezers(&mountinfo, "6:freezer:/docker/a\n4:memory:/docker/a\n0::/b.scope\n");
+        assert_eq!(found, ["/cold/docker/a", "/sys/fs/cgroup/uni fied/b.scope"].map(PathBuf::from));
     }
 
     #[test]

@@ -208,6 +208,17 @@ impl Cgroups {
         (hierarchy.version == Version::V2).then(|| self.group_dir(hierarchy, container))
     }
 
+    /// The cgroup that holds all processes of a container.
+    pub(crate) fn holding(&self, container: &str) -> Option<PathBuf> {
+        self.processes.as_ref().map(|Processes(hierarchy)| self.group_dir(hierarchy, container))
+    }
+
+    /// The cgroups in which a process can be frozen, v1's first. Blocks.
+    pub(crate) fn of_process(pid: i32) -> Vec<PathBuf> {
+        let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
+        hierarchy::freezers(&read("/proc/self/mountinfo"), &read(&format!("/proc/{pid}/cgroup")))
+    }
+
     /// Adds settings of a controller. Blocks.
     ///
     /// # Errors
