@@ -41,7 +41,7 @@ pub fn receive(mut tree: Tree, input: &mut dyn BufRead, out: &mut dyn Write) -> 
 }
 
 /// Returns the first order that is no change.
-fn apply_changes(tree: &Tree, input: &mut dyn BufRead) -> io::Result<Order> {
+pub(super) fn apply_changes(tree: &Tree, input: &mut dyn BufRead) -> io::Result<Order> {
     loop {
         match wire::read(input)? {
             Order::Change(name, change) => naming(&name, apply(tree, &name, change, input))?,

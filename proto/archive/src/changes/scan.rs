@@ -84,7 +84,7 @@ fn list(tree: &Tree, jobs: Vec<(Name, bool, Wanted<'_>)>) -> io::Result<Listing>
 }
 
 /// Sorted, each with whether it was a regular file.
-fn names(tree: &Tree) -> io::Result<Vec<(Name, bool)>> {
+pub(super) fn names(tree: &Tree) -> io::Result<Vec<(Name, bool)>> {
     let (mut all, mut folders) = (vec![(b".".to_vec(), false)], vec![b".".to_vec()]);
     while !folders.is_empty() {
         let next = folders.split_off(folders.len().saturating_sub(1_024));

@@ -41,7 +41,7 @@ impl Sender {
     /// A file can't be read, or the connection broke.
     pub fn send_round(&mut self) -> io::Result<u64> {
         let own = list_all(&self.tree, |name| self.copy.contains_key(name))?;
-        let (_, sent) = self.send_changes(&own)?;
+        let (_, sent) = send_changes(&self.tree, &own, &self.copy, &mut *self.out)?;
         drop(own);
         self.copy = self.list(None)?;
         Ok(sent)
@@ -55,7 +55,7 @@ impl Sender {
     pub fn finish(mut self) -> io::Result<()> {
         self.tree.is_live = false;
         let own = list_all(&self.tree, |_| true)?;
-        let (changed, _) = self.send_changes(&own)?;
+        let (changed, _) = send_changes(&self.tree, &own, &self.copy, &mut *self.out)?;
         let found = self.list(Some(changed.clone()))?;
         for (name, chunks) in changed {
             let mut expected = own[&name].clone();
@@ -74,13 +74,17 @@ impl Sender {
         self.out.flush().map_err(broken)?;
         wire::read(&mut self.input)
     }
+}
 
-    /// Returns what it has changed of `own`'s files, and the bytes of data.
-    fn send_changes(&mut self, own: &Listing) -> io::Result<(Selection, u64)> {
-        let (tree, out) = (&self.tree, &mut *self.out);
-        let mut round = Round { tree, out, buffer: Vec::new(), sent: 0 };
-        Ok((tree.act(|| round.send(own, &self.copy))?, round.sent))
-    }
+/// Orders the changes that turn `copy` into `own`. Returns what they concern, and the bytes of data.
+pub(super) fn send_changes(
+    tree: &Tree,
+    own: &Listing,
+    copy: &Listing,
+    out: &mut dyn Write,
+) -> io::Result<(Selection, u64)> {
+    let mut round = Round { tree, out, buffer: Vec::new(), sent: 0 };
+    Ok((tree.act(|| round.send(own, copy))?, round.sent))
 }
 
 /// How a copy differs, in the order of the names.

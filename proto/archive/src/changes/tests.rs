@@ -9,7 +9,7 @@ use tempfile::{TempDir, tempdir};
 
 use super::listing::{Attributes, Kind};
 use super::wire::{self, Change, Order, Part};
-use super::{Sender, Tree, is_broken, receive};
+use super::{Mirror, Sender, Tree, is_broken, receive};
 
 fn tree(folder: &Path) -> Tree {
     let enter = |work: &mut dyn FnMut()| {
@@ -97,6 +97,26 @@ fn a_later_round_sends_only_what_differs_and_ends_with_equal_folders() {
     assert_eq!(stat(&to, "a").mtime_nsec(), stat(&from, "a").mtime_nsec());
     assert!(stat(&to, "hole").blocks() < 64 && stat(&to, "large").blocks() < 4_000);
     assert!(attribute(&to, "a") == Ok(1) && attribute(&to, "b").is_err());
+}
+
+#[test]
+fn a_mirror_finds_each_change_of_files_that_had_settled() {
+    let (from, to) = folders(
+        "mkdir a b; echo 1 >a/f; echo 2 >b/f; touch -r a/f b/f; echo 3 >same; echo 4 >hidden; ln same linked
+         seq 500000 >large; truncate -s 20M hole; sleep 3",
+    );
+    let mut mirror = Mirror::new(tree(from.path()), tree(to.path()));
+    assert!(mirror.copy_round().unwrap() < 4 << 20);
+    assert_equal(&from, &to);
+    shell(&from, "printf x | dd of=large bs=1 seek=1000000 conv=notrunc");
+    assert_eq!(mirror.copy_round().unwrap(), 128 << 10);
+
+    // None of these changes a length or a time of modification.
+    shell(&from, "touch -r hidden time; echo 9 >hidden; touch -r time hidden; rm time");
+    shell(&from, "mv a c; mv b a; mv c b; rm linked");
+    shell(&from, "printf y | dd of=large bs=1 seek=2000000 conv=notrunc; echo 5 >new");
+    mirror.finish().unwrap();
+    assert_equal(&from, &to);
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub type Enter = fn(&mut dyn FnMut()) -> io::Result<()>;
 pub struct Tree {
     root: OwnedFd,
     enter: Enter,
-    is_cancelled: Box<dyn Fn() -> bool + Send + Sync>,
+    pub(super) is_cancelled: Box<dyn Fn() -> bool + Send + Sync>,
     /// Of the checksums. It is random, so no prepared contents have the same one.
     pub(super) seed: u64,
     /// Other processes may replace a file by a device at any time.
