@@ -642,6 +642,7 @@ paths:
       - {$ref: '#/components/parameters/backup'}
       - {$ref: '#/components/parameters/namespace'}
       - {name: cluster, in: query, schema: {type: boolean}, description: It is a backup of the cluster}
+      - {name: runs, in: query, schema: {type: integer}, description: 'For repeating a call whose answer was lost: `runs` of the status before that call. It then waits for the same work'}
     post:
       operationId: runBackup
       summary: Run a backup now, and wait for its end. It deletes no snapshot
@@ -655,6 +656,7 @@ paths:
       - {$ref: '#/components/parameters/backup'}
       - {$ref: '#/components/parameters/namespace'}
       - {name: cluster, in: query, schema: {type: boolean}, description: It is a backup of the cluster}
+      - {name: runs, in: query, schema: {type: integer}, description: 'For repeating a call whose answer was lost: `verification.runs` of the status before that call. It then waits for the same work'}
     post:
       operationId: verifyBackup
       summary: Check all data of a backup, restore its latest snapshots into scratch volumes, and wait for the end
@@ -680,9 +682,10 @@ paths:
     parameters:
       - {$ref: '#/components/parameters/backup'}
       - {$ref: '#/components/parameters/namespace'}
+      - {name: request, in: query, schema: {type: string}, description: 'A unique name, such as a UUID. A second call with it waits for the same restore'}
     post:
       operationId: restoreVolume
-      summary: Give a volume the data of a snapshot. Closing the connection cancels it
+      summary: Give a volume the data of a snapshot. It goes on without the connection, and the volume's `status.restore` tells its end
       requestBody:
         content:
           application/json:
@@ -1254,6 +1257,9 @@ components:
           snapshot: {type: string}
           bytes: {type: integer}
           warning: {type: object, properties: {concern: {enum: [empty, replaced, shrunk]}, detail: {type: string}}}
+          torn: {type: string, description: Why its files may be of different moments}
+          frozenMillis: {type: integer, description: For how long the volume's tasks were frozen}
+          local: {type: string, description: Why it would be lost with the host that has made it}
     BackupStatus:
       type: object
       properties:

@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use meros_agent_containers::containerizer::Freezable;
 use meros_agent_storage::volumes::backups::{Exec, Tasks};
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::caller::Caller;
 use meros_proto::ids::ContainerId;
+use meros_runtime::spawn::spawn_blocking;
 
 use super::answer::{invalid, lacks};
 use super::target::Target;
@@ -79,5 +81,19 @@ impl Tasks for Api {
             }
         };
         targets.map(way_into).collect()
+    }
+
+    async fn freezable(&self, all: &BTreeSet<String>) -> Result<Freezable, String> {
+        let access = self.access.as_ref().ok_or("this agent has no containers")?;
+        let view = self.view_for(Caller::anonymous(None)).await.map_err(|_| "the agent is busy")?;
+        let with_process = |id: ContainerId| {
+            let pid = self.find_in(&view, &access.settings, &id).and_then(|target| target.pid);
+            (id, pid)
+        };
+        let containers =
+            all.iter().flat_map(|id| ContainerId::parse(id)).map(with_process).collect();
+        let containerizer = access.containerizer.clone();
+        let found = spawn_blocking(move || containerizer.freezable(containers)).await;
+        found.map_err(|panic| panic.to_string())?
     }
 }

@@ -50,7 +50,7 @@ impl Api {
         let way = if kind == "volume-in" { Way::In(first_id.unwrap_or(0)) } else { Way::Out };
         let session = match copy {
             Some(id) => volumes.export_copy((namespace.to_owned(), name.to_owned()), id).await,
-            None => volumes.copy(namespace, reference.clone(), way).await,
+            None => volumes.copy(namespace, reference.clone(), way, self).await,
         };
         let session = session
             .map_err(|why| Answer::text(StatusCode::CONFLICT, format!("volume '{name}': {why}")))?;

@@ -8,6 +8,7 @@ use meros_objects::kinds::backup::Verification;
 use meros_objects::kinds::backup_destination::Destination;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::{Key, Kind, Object, Spec};
+use meros_proto::cluster_version::Gate;
 use serde_json::json;
 
 use super::{Completion, Controller, Later, ObjectError, Transaction};
@@ -76,6 +77,10 @@ impl Controller for Destinations {
 
     fn put(&self, transaction: &mut Transaction<'_>, new: &mut Object) -> Result<(), ObjectError> {
         let spec: Destination = new.spec().expect("the spec was validated");
+        if spec.is_external {
+            let allowed = transaction.table.cluster_version().require(Gate::JUDGED_BACKUPS);
+            allowed.map_err(|refusal| ObjectError::Conflict(refusal.to_string()))?;
+        }
         let missing = spec.namespaces.iter().find(|it| !transaction.table.has_namespace(it));
         missing.map_or(Ok(()), |it| Err(ObjectError::Missing(Key::of::<Namespace>("", it))))
     }

@@ -75,11 +75,17 @@ impl Restic {
         }
     }
 
-    /// Removes a snapshot that must not be restored. Returns `why`, with a failure of that.
-    pub async fn discard(&self, Saved { snapshot, .. }: &Saved, why: String) -> String {
-        match in_time(self.run_with_lock(&["forget", snapshot])).await {
-            Ok(_) => why,
-            Err(error) => format!("{why}; don't restore the snapshot {snapshot} ({error})"),
+    /// Removes a snapshot that must not be restored.
+    pub async fn forget(&self, Saved { snapshot, .. }: &Saved) -> Result<(), String> {
+        let forgotten = in_time(self.run_with_lock(&["forget", snapshot])).await;
+        forgotten.map(drop).map_err(|why| format!("don't restore the snapshot {snapshot} ({why})"))
+    }
+
+    /// The same after a failure. Returns `why`, with a failure of the removal.
+    pub async fn discard(&self, saved: &Saved, why: String) -> String {
+        match self.forget(saved).await {
+            Ok(()) => why,
+            Err(error) => format!("{why}; {error}"),
         }
     }
 
@@ -90,12 +96,18 @@ impl Restic {
         checked.map(drop).map_err(|why| format!("{why}; {AFTER_FAILED_CHECK}"))
     }
 
-    /// The latest snapshot of a volume.
+    /// The latest snapshot of a volume, unless restoring that would prove nothing.
     pub async fn latest(&self, volume: &str) -> Result<Saved, String> {
         let latest = self.snapshots().await?.into_iter().rfind(|it| it.volume == volume);
         let latest = latest.ok_or("it has no snapshot")?;
+        if latest.has_torn_database() {
+            let id = latest.short_id();
+            return Err(format!(
+                "snapshot {id} is not of one instant: its database may be damaged"
+            ));
+        }
         let (snapshot, bytes) = (latest.short_id().to_owned(), self.size_of(&latest).await?);
-        Ok(Saved { snapshot, bytes, warning: None })
+        Ok(Saved { snapshot, bytes, ..Saved::default() })
     }
 
     /// The bytes of the snapshot with this id, including holes.
@@ -179,7 +191,7 @@ fn lines<T: DeserializeOwned>(printed: &[u8]) -> impl Iterator<Item = T> {
 fn summary(output: &Output) -> Result<Saved, String> {
     let saved = lines(&output.stdout).find_map(|it: Value| {
         let snapshot = format!("{:.8}", it["snapshot_id"].as_str()?);
-        Some(Saved { snapshot, bytes: it["total_bytes_processed"].as_u64()?, warning: None })
+        Some(Saved { snapshot, bytes: it["total_bytes_processed"].as_u64()?, ..Saved::default() })
     });
     saved.ok_or_else(|| complaint(output))
 }

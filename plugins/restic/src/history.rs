@@ -7,6 +7,7 @@
 //! | `bytes` | the size of the files |
 //! | `created`, `restored` | those of the [`Policy`] |
 //! | `empty`, `unprepared` | `true`: it has no data, or the command before it was skipped |
+//! | `torn` | `files` or `database`: it doesn't hold one instant, and has that |
 //! | `replaced-since`, `shrunk-since`, `restored-since` | the last sound snapshot before that change |
 //!
 //! restic deletes only the ids that it is given.
@@ -54,12 +55,32 @@ impl Change {
 }
 
 /// What is about to be saved.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Contents {
     /// The size of the files.
     pub bytes: u64,
     /// The backup has a command before it, but no task could run that.
     pub is_unprepared: bool,
+    /// Its files may change while they are read.
+    pub torn: Option<Torn>,
+}
+
+/// What a snapshot has whose files may be of different moments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Torn {
+    /// Each file is of use by itself.
+    Files,
+    /// The files of a database, which may not fit together.
+    Database,
+}
+
+impl Torn {
+    fn tag(self) -> &'static str {
+        match self {
+            Self::Files => "files",
+            Self::Database => "database",
+        }
+    }
 }
 
 impl Snapshot {
@@ -86,9 +107,14 @@ impl Snapshot {
         self.tag("unprepared").is_some()
     }
 
-    /// Whether it had current data when it was made.
+    /// Whether it has a database whose files may be of different moments.
+    pub fn has_torn_database(&self) -> bool {
+        self.tag("torn") == Some(Torn::Database.tag())
+    }
+
+    /// Whether it had current and usable data when it was made.
     pub(crate) fn is_sound(&self) -> bool {
-        self.tag("empty").is_none() && !self.is_unprepared()
+        self.tag("empty").is_none() && !self.is_unprepared() && !self.has_torn_database()
     }
 
     /// With the short id of the last sound snapshot before it.
@@ -148,6 +174,7 @@ impl History {
             ("restored", policy.restored.as_deref()),
             ("empty", is_empty.then_some("true")),
             ("unprepared", contents.is_unprepared.then_some("true")),
+            ("torn", contents.torn.map(Torn::tag)),
         ] {
             value.into_iter().for_each(|value| next.add_tag(name, value));
         }
@@ -225,8 +252,12 @@ impl History {
         let newest_first = self.snapshots.iter().rev().filter_map(Snapshot::change);
         let changes = BTreeMap::from_iter(newest_first.map(|(change, id)| (id, change)));
         let note = |snapshot: &Snapshot| match changes.get(snapshot.short_id()) {
+            _ if snapshot.has_torn_database() => {
+                Some("not of one instant: its database may be damaged".to_owned())
+            }
             Some(change) => Some(format!("kept: the last before it {}", change.description())),
             None if snapshot.is_unprepared() => Some("--before was skipped".to_owned()),
+            None if snapshot.tag("torn").is_some() => Some("not of one instant".to_owned()),
             None => snapshot.tag("empty").map(|_| "empty".to_owned()),
         };
         self.snapshots.iter().filter_map(|it| Some((it.id.clone(), note(it)?))).collect()
@@ -275,7 +306,7 @@ mod tests {
         }
 
         fn save_daily(&mut self, days: std::ops::Range<u64>, bytes: u64) {
-            days.for_each(|day| self.save(day * 24, Contents { bytes, is_unprepared: false }));
+            days.for_each(|day| self.save(day * 24, Contents { bytes, ..Contents::default() }));
         }
 
         fn days(&self) -> Vec<u64> {
@@ -306,7 +337,7 @@ mod tests {
     #[test]
     fn no_rule_deletes_a_snapshot_of_the_last_two_days() {
         let mut model = Model::keeping(&[(Keep::Daily, 1)]);
-        (0..100).for_each(|hour| model.save(hour, Contents { bytes: 1, is_unprepared: false }));
+        (0..100).for_each(|hour| model.save(hour, Contents { bytes: 1, ..Contents::default() }));
         assert_eq!(model.history.snapshots.len(), 48);
     }
 
@@ -347,10 +378,17 @@ mod tests {
 
     #[test]
     fn stale_snapshots_push_out_no_sound_one() {
-        let mut model = Model::keeping(&[(Keep::Daily, 3)]);
-        model.save_daily(0..3, 100);
-        (3..30).for_each(|day| model.save(day * 24, Contents { bytes: 100, is_unprepared: true }));
-        assert_eq!(model.days(), [0, 1, 2, 27, 28, 29]);
+        for (is_unprepared, torn, days) in [
+            (true, None, &[0, 1, 2, 27, 28, 29][..]),
+            (false, Some(Torn::Database), &[0, 1, 2, 27, 28, 29]),
+            (false, Some(Torn::Files), &[27, 28, 29]),
+        ] {
+            let mut model = Model::keeping(&[(Keep::Daily, 3)]);
+            model.save_daily(0..3, 100);
+            let contents = Contents { bytes: 100, is_unprepared, torn };
+            (3..30).for_each(|day| model.save(day * 24, contents));
+            assert_eq!(model.days(), days);
+        }
     }
 
     #[test]
@@ -370,5 +408,12 @@ mod tests {
         assert_eq!(history.warning().unwrap().concern, Concern::Replaced);
         assert_eq!(all[0].bytes(), Some(9_000));
         assert_eq!(all[2].tag("restored"), Some("2027-01-02T10:00:00.000Z"));
+
+        let sample = include_str!("../../../tests/formats/0.5.0/backup-snapshots.json");
+        let all: Vec<Snapshot> = serde_json::from_str(sample).unwrap();
+        assert_eq!(
+            Vec::from_iter(History::of("db", &all).notes().into_values()),
+            ["not of one instant", "not of one instant: its database may be damaged"]
+        );
     }
 }

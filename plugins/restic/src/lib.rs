@@ -8,11 +8,12 @@
 
 mod commands;
 mod history;
+mod locality;
 mod order;
 mod process;
 mod retention;
 
-pub use history::{Contents, History};
+pub use history::{Contents, History, Torn};
 pub use meros_objects::kinds::backup::{Backup, Saved};
-pub use order::{Found, Order, Outcome, PATH, Policy, Repository, Snapshot, Work};
+pub use order::{Found, Order, Outcome, PATH, Policy, Repository, Snapshot, Source, Work};
 pub use process::Restic;

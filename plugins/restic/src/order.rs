@@ -45,6 +45,23 @@ pub enum Work {
         /// Which snapshots are kept.
         policy: Policy,
     },
+    /// Finds the volumes that share a writer. The answer is a list of groups of names, which has each name once.
+    Group {
+        /// That of the volumes.
+        namespace: String,
+        /// Their names.
+        volumes: Vec<String>,
+    },
+    /// As `Save`, for snapshots that hold one and the same instant. The answer has a `Result` of an [`Outcome`] for each
+    /// volume's name.
+    SaveInstant {
+        /// Those of one group.
+        sources: Vec<Source>,
+        /// Their tasks must not get files of the host.
+        is_confined: bool,
+        /// For its command after the snapshots.
+        backup: Box<Backup>,
+    },
     /// Reads and checks all data of the repository. The answer is null.
     Check,
     /// Restores a volume's latest snapshot into a scratch folder, and removes that. The answer is [`Saved`].
@@ -63,6 +80,20 @@ pub enum Work {
         /// The new id of the volume.
         id: String,
     },
+}
+
+/// A volume to be saved.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Source {
+    /// Its name.
+    pub volume: String,
+    /// Lets the agent claim it.
+    pub grant: String,
+    /// Other agents have tasks with it, which this one can't freeze.
+    pub is_used_elsewhere: bool,
+    /// Which snapshots are kept.
+    pub policy: Policy,
 }
 
 /// How a new snapshot is compared with the earlier ones, and which of those stay.
@@ -87,7 +118,7 @@ pub struct Outcome {
     pub saved: Saved,
     /// What has failed afterwards.
     pub error: Option<String>,
-    /// It is empty, or its command was skipped, so the run is no success.
+    /// It is empty, its command was skipped, or its database is torn, so the run is no success.
     #[serde(default)]
     pub is_stale: bool,
     /// By retention, oldest first.

@@ -33,8 +33,8 @@ type Preparation = Arc<dyn Fn(&mut std::process::Command) + Send + Sync>;
 /// The program, for one repository. All errors are for the user.
 #[derive(Clone)]
 pub struct Restic {
-    repository: Repository,
-    cache: PathBuf,
+    pub(crate) repository: Repository,
+    pub(crate) cache: PathBuf,
     preparations: Vec<Preparation>,
 }
 

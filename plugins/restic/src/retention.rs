@@ -35,9 +35,16 @@ impl Restic {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = Timestamp::default() + since_epoch;
         let (is_sound, is_unprepared) = (new.is_sound(), new.is_unprepared());
+        let damage = saved.torn.as_ref().filter(|_| new.has_torn_database()).map(|why| {
+            format!(
+                "the snapshot is not of one instant, so its database may be damaged: {why}. \
+                 Let --before write a consistent copy, or stop the tasks for the backup"
+            )
+        });
         history.push(Snapshot { id: saved.snapshot.clone(), time: now.to_string(), ..new });
-        let saved = Saved { warning: history.warning(), ..saved };
-        let mut outcome = Outcome { saved, is_stale: !is_sound, ..Outcome::default() };
+        let saved = Saved { warning: history.warning(), local: self.why_local().await, ..saved };
+        let mut outcome =
+            Outcome { saved, is_stale: !is_sound, error: damage, ..Outcome::default() };
         if is_unprepared {
             let why = "no task runs, so the command before it was skipped, and the snapshot may \
                        have old or inconsistent data";

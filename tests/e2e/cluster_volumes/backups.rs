@@ -139,7 +139,8 @@ impl Cluster {
     }
 
     async fn stop(mut self) {
-        let allowed = [AWAY, &["a backup has failed", "is no task's; ending it"]].concat();
+        let failures = ["a backup has failed", "a restore has failed", "is no task's; ending it"];
+        let allowed = [AWAY, &failures].concat();
         kill(&mut self.marathon.process).await;
         assert!(!self.roles.master.process.stderr().contains(PASSWORD));
         for agent in self.roles.agents.drain(..) {
@@ -196,13 +197,14 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
     let repair = cluster.damage("default/nightly");
     cluster.fails("backup restore nightly data-0 --replace", "restic: ").await;
     cluster.fails("backup restore nightly data-0 --to copy", "another one may be whole").await;
-    check(&cluster.begin("status").ended().await, 0, &["repeat `meros backup restore`"]);
-    assert!(cluster.succeeds("volume ls").await.contains("waits for a restore"));
+    let remedy = ["was not restored", "repeat `meros backup restore`"];
+    check(&cluster.begin("status").ended().await, 0, &remedy);
+    assert!(cluster.succeeds("volume ls").await.contains("restore failed"));
     cluster.fails("volume export copy -", "its data is missing").await;
     repair();
     cluster.succeeds("backup restore nightly data-0 --to copy").await;
     assert!(facts(&cluster.data(2, "copy").await) == expected);
-    assert!(!cluster.succeeds("volume ls").await.contains("waits for a restore"));
+    assert!(!cluster.succeeds("volume ls").await.contains("restore failed"));
     cluster.take("starts", "").await;
 
     cluster.succeeds("backup restore nightly data-0 --replace").await;
@@ -228,7 +230,7 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
     let kept = cluster.snapshots().await;
     assert!(kept.len() == 2 && kept[0]["id"] == first[0]["id"], "{kept:?}");
     assert_eq!(kept[0]["note"], "kept: the last before it was restored");
-    assert!(cluster.succeeds("backups").await.contains(" ok "));
+    cluster.needs_attention("local", "is on the same file system as the data").await;
     cluster.stop().await;
 }
 
@@ -283,8 +285,8 @@ async fn each_failure_is_reported_and_leaves_no_task_quiesced() {
     cluster.roles.agents[0] = cluster.roles.agent(1, &[FLAGS, &["--port", &port]].concat()).await;
     cluster.take("trace", "after").await;
 
-    // The next leader repeats the run of a killed one.
-    let _command = cluster.begin("backup run nightly");
+    // The next leader repeats the run of a killed one, and the command waits for that.
+    let mut command = cluster.begin("backup run nightly");
     cluster.take("trace", "before data-0").await;
     kill(&mut cluster.roles.master.process).await;
     cluster.take("trace", "after").await;
@@ -293,11 +295,7 @@ async fn each_failure_is_reported_and_leaves_no_task_quiesced() {
     let line = ["--work-dir", &home.join("master"), "--port", &port];
     cluster.roles.master = Role::start(home, "master", &line).await;
     cluster.take("trace", "before data-0,after").await;
-    until("a success", async || {
-        let shown = cluster.succeeds("backups").await;
-        if shown.contains(" ok ") { Ok(()) } else { Err(shown) }
-    })
-    .await;
+    check(&command.ended().await, 0, &["data-0 is saved"]);
     assert_eq!(cluster.snapshots().await.len(), 1, "no failed run has left one");
     cluster.stop().await;
 }
@@ -479,5 +477,87 @@ async fn a_move_lets_a_backup_finish() {
     cluster.succeeds("volume move data-0 --to 127.0.0.2").await;
     check(&backup.ended().await, 0, &["is saved"]);
     cluster.take("starts", "found dirty").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_backup_holds_one_instant_or_says_so_and_a_restore_outlasts_client_and_leader() {
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: needs root for the freezer");
+    }
+    let mut cluster = Cluster::start(0).await;
+    // At each instant, each file has as many lines as the next one, or one more.
+    let script = "while :; do echo >>left/a; echo >>left/b; echo >>right/c; sleep 0.01; done";
+    let volumes = ["left", "right"].map(
+        |name| json!({"containerPath": name, "mode": "RW", "external": {"name": name, "provider": "meros"}}),
+    );
+    let app = json!({
+        "id": "/writer", "cmd": script, "cpus": 0.1, "mem": 32, "portDefinitions": [],
+        "container": {"type": "MESOS", "volumes": volumes},
+    });
+    crate::marathon::deploy(&cluster.marathon.api, &app).await;
+    let written = cluster.data(1, "right").await.join("c");
+    until("a line", async || written.metadata()).await;
+    let elsewhere = tempfile::tempdir_in("/dev/shm").expect("a temporary directory");
+    let vault = elsewhere.path().display();
+    cluster
+        .succeeds(&format!("backup destination set vault {vault} --password-file password"))
+        .await;
+    cluster.succeeds("backup update nightly -v left -v right --before= --after=").await;
+    let run = cluster.begin("backup run nightly").ended().await;
+    check(&run, 0, &["its tasks were frozen for", "would be lost with its host", "--external"]);
+    cluster.needs_attention("local", "is on a disk of that host").await;
+    cluster.succeeds(&format!("backup destination set vault {vault} --external")).await;
+    cluster.succeeds("backup run nightly").await;
+    assert!(cluster.succeeds("backups").await.contains(" ok "));
+    cluster.succeeds("volume export left left.tar").await;
+    let lines = |file: &Path| file.metadata().expect("it exists").len();
+    let before = lines(&written);
+    until("further lines", async || (lines(&written) > before).then_some(()).ok_or("none")).await;
+    cluster.succeeds("app suspend writer").await;
+
+    cluster.succeeds("backup restore nightly left --to first").await;
+    let mut command = cluster.begin("backup restore nightly right --to second");
+    let master = cluster.roles.master.api.clone();
+    until("the restore's start", async || {
+        let answer = master.send(Method::GET, "/objects/volumes/second", "").await.text;
+        if answer.contains("awaitsRestore") { Ok(()) } else { Err(answer) }
+    })
+    .await;
+    kill(&mut command).await;
+    kill(&mut cluster.roles.master.process).await;
+    let (home, port) = (&cluster.roles.home, master.address.port().to_string());
+    let line = ["--work-dir", &home.join("master"), "--port", &port];
+    cluster.roles.master = Role::start(home, "master", &line).await;
+    until("the restore's end", async || {
+        let answer = master.send(Method::GET, "/objects/volumes/second", "").await.text;
+        if answer.contains(r#""ended":true"#) { Ok(()) } else { Err(answer) }
+    })
+    .await;
+    let (first, second) = (cluster.data(1, "first").await, cluster.data(1, "second").await);
+    let [a, b, c] = [first.join("a"), first.join("b"), second.join("c")].map(|file| lines(&file));
+    assert!(a >= b && b >= c && c + 1 >= a && c > 0, "{a} {b} {c}");
+
+    // No task has this volume, so nothing can be frozen while the test changes it.
+    let database = [&b"SQLite format 3\0"[..], &[0; 496]].concat();
+    cluster.succeeds("backup update nightly -v first").await;
+    let changing = async {
+        loop {
+            fs::write(first.join("a"), "changed").expect("it is ours");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let runs = async {
+        check(&cluster.begin("backup run nightly").ended().await, 0, &["not of one instant"]);
+        assert!(cluster.succeeds("backups").await.contains(" ok "));
+        fs::write(first.join("store"), database).expect("it is ours");
+        cluster.fails("backup run nightly", "its database may be damaged").await;
+    };
+    tokio::select! {
+        () = runs => {}
+        () = changing => {}
+    }
+    cluster.needs_attention("failed", "is not of one instant").await;
+    cluster.fails("backup restore nightly first --replace", "Choose one with --snapshot").await;
     cluster.stop().await;
 }

@@ -79,7 +79,7 @@ class World:
             (folder / name).write_text(text)
         (folder / "vault").mkdir()
         self.meros(f"secret create page {folder}/page", "blog")
-        self.meros(f"backup destination set vault {folder}/vault --password-file {folder}/password")
+        self.meros(f"backup destination set vault {folder}/vault --password-file {folder}/password --external")
         self.meros("backup create ledger --to vault --volume ledger --keep-last 2 --cron '*/5 * * * *'")
         self.load, self.ledger = Load(cluster), RedisWriter(cluster, LEDGER_PORT, 2)
         self.clients += [*self.load.clients.values(), self.ledger, Client(0.3, self._put_key)]

@@ -39,6 +39,11 @@ impl Arrival {
         self.check(0, expected_bytes)
     }
 
+    /// Why the disk can't take a temporary copy of this size. It isn't needed, so this holds without enforcement too.
+    pub(crate) fn lack_of_room(&self, expected_bytes: u64) -> Option<String> {
+        self.disk_refusal(expected_bytes)
+    }
+
     /// Returns why the data has to stop, when it has to. It is for data that another program writes.
     pub(crate) async fn until_refused(&self) -> io::Error {
         loop {

@@ -6,6 +6,7 @@ use meros_master_secrets::Secrets;
 use meros_master_term::Term;
 
 use super::repository::Turns;
+use super::restorer::run_restores;
 use super::schedule::start_runs;
 
 pub struct Backups {
@@ -16,10 +17,11 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// Runs each backup when it is due, until the term ends.
+    /// Runs each backup when it is due, and each restore, until the term ends.
     pub fn start(term: &Arc<Term>, secrets: Arc<Secrets>) -> Arc<Self> {
         let backups = Arc::new(Self { term: Arc::clone(term), secrets, turns: Turns::default() });
         term.spawn(start_runs(Arc::clone(&backups)));
+        term.spawn(run_restores(Arc::clone(&backups)));
         backups
     }
 }

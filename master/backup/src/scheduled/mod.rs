@@ -16,14 +16,16 @@
 //! Each backup has its own repository, named by its key. So no namespace can name another's snapshots, and no two
 //! schedules compete for a lock.
 //!
-//! A restore writes a folder under a new id, and one change makes that the volume's, as in a move. The lost volume
-//! exists until then, so its tasks wait.
+//! A restore is stored in its volume's status, so that it outlasts its client and the leader. The [`restorer`] has an
+//! agent write a folder under a new id, and one change makes that the volume's, as in a move. The lost volume exists until
+//! then, so its tasks wait.
 
 mod agents;
 mod handle;
 mod metrics;
 mod repository;
 mod restore;
+mod restorer;
 mod routes;
 mod run;
 mod schedule;

@@ -1,72 +1,98 @@
-//! Gives a volume the data of a snapshot: an agent writes it under a new id, and one change makes that the volume's.
+//! A user's request to give a volume the data of a snapshot. It is stored in the volume's status, from where the
+//! [`restorer`](super::restorer) of this leader or of the next one carries it out.
 //!
-//! Invariant: from the beginning of the copy, the volume exists and isn't new, also after a failure. So its tasks wait
-//! or fail, and none starts on an empty one.
+//! Invariant: from then on the volume exists and isn't new, also after a failure. So its tasks wait or fail, and none
+//! starts on an empty one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use meros_api::backups::{AgentName, Restored, Wish};
+use meros_api::backups::{AgentName, ListedSnapshot, Restored, Wish};
 use meros_master_term::Term;
 use meros_master_term::objects::ObjectError::{self, Conflict};
 use meros_master_term::objects::{Objects, Transaction};
-use meros_master_volumes::lifecycle::{create_volume, delete_on};
-use meros_objects::kinds::backup::Backup;
+use meros_master_volumes::lifecycle::create_volume;
 use meros_objects::kinds::volume::{Home, Status, Volume};
-use meros_objects::{Key, Object, Spec};
+use meros_objects::{Key, Object, Table};
 use meros_restic::{Found, History, Repository, Snapshot, Work};
 use meros_runtime::spawn::spawn;
+use meros_volumes::Restore;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
-use tracing::info;
 
-use super::agents;
 use super::routes::describe;
+use super::{Backups, agents};
 
 /// How long the claims of ended tasks may take to end.
 const RELEASE_WAIT: Duration = Duration::from_secs(10);
-/// How long an agent keeps the data that a restore has replaced.
-const REPLACED_KEPT: Duration = Duration::from_hours(24);
 
-/// The caller may change the volume `key`.
+/// Stores the restore, unless this request has done so before, and waits for its end. The caller may change the volume
+/// `key`. Dropping it ends only the waiting.
 pub(super) async fn restore(
+    backups: &Backups,
+    (backup, repository): (&Key, Repository),
+    key: Key,
+    wish: Wish,
+    request: String,
+) -> Result<Value, ObjectError> {
+    let term = &backups.term;
+    let is_stored = term.objects.read(|it| restore_of(&it.table, &key, &request).is_some());
+    if !is_stored {
+        let turn = backups.turns.take(&key.namespace).await;
+        let new =
+            Restore { request: request.clone(), backup: backup.name.clone(), ..Restore::default() };
+        let (term, repository, key) = (Arc::clone(term), repository.clone(), key.clone());
+        // A task of its own, so that a client that leaves at once loses nothing.
+        let beginning = spawn(async move {
+            let _turn = turn;
+            begin(&term, &repository, &key, &wish, new).await
+        });
+        beginning.await.map_err(|panic| ObjectError::Unavailable(panic.to_string()))??;
+    }
+    let Restore { snapshot: id, time, volume, bytes, note, agent, .. } =
+        until_ended(&term.objects, &key, &request).await?;
+    let agent = AgentName { id: agent.id, hostname: agent.hostname };
+    let snapshot = ListedSnapshot { id, time, volume, bytes, note };
+    Ok(json!(Restored { snapshot, agent }))
+}
+
+/// Chooses the agent and the snapshot, and stores the restore with them.
+async fn begin(
     term: &Term,
     repository: &Repository,
-    key: Key,
+    key: &Key,
     wish: &Wish,
-) -> Result<Value, ObjectError> {
-    let agent = choose_agent(term, &key, wish).await.map_err(Conflict)?;
+    new: Restore,
+) -> Result<(), ObjectError> {
+    let agent = choose_agent(term, key, wish).await.map_err(Conflict)?;
     let found: Found =
         agents::order(term, &agent, repository, Work::List).await.map_err(Conflict)?;
     let snapshot = choose_snapshot(&found.snapshots, wish).map_err(Conflict)?;
-    check_latest(&found.snapshots, wish)?;
-    let (home, objects) = (Home { id: agent.id.to_string(), ..found.by }, term.objects.clone());
-    let (old, had_data) = once_unused(&objects, &key, |it| reserve(it, &key, &home, wish)).await?;
+    check_latest(&found.snapshots, snapshot, wish)?;
+    let ListedSnapshot { id, time, volume, bytes, note } =
+        describe(std::slice::from_ref(snapshot)).remove(0);
+    let agent = Home { id: agent.id.to_string(), ..found.by };
+    let new = Restore { snapshot: id, time, volume, bytes, note, agent, ..new };
+    once_unused(&term.objects, key, |transaction| reserve(transaction, key, &new, wish)).await
+}
 
-    let id = uuid::Uuid::new_v4().simple().to_string();
-    let volume = (key.namespace.clone(), key.name.clone());
-    let work = Work::Restore { snapshot: snapshot.id.clone(), volume, id: id.clone() };
-    let () = agents::order(term, &agent, repository, work).await.map_err(Conflict)?;
-    let snapshot = describe(std::slice::from_ref(snapshot)).remove(0);
-    let agent = AgentName { id: home.id.clone(), hostname: home.hostname.clone() };
-    let answer = json!(Restored { snapshot, agent });
-    // A task of its own, so that a client that leaves doesn't leave the copy behind.
-    let ending = spawn(async move {
-        let switched =
-            once_unused(&objects, &key, |it| switch(it, &old, had_data, (&id, &home))).await;
-        let clean_up = objects.change(|it| {
-            if it.table.volume(&key.namespace, &key.name).is_none_or(|it| it.id != id) {
-                delete_on(it, &old, (&id, home.clone()), None);
-            }
-            Ok(())
-        });
-        match &switched {
-            Ok(()) => info!(volume = %key, "restored a volume"),
-            Err(_) => drop(clean_up.await?),
+async fn until_ended(objects: &Objects, key: &Key, request: &str) -> Result<Restore, ObjectError> {
+    loop {
+        let (found, mut events) = objects.subscribe(|it| restore_of(&it.table, key, request));
+        let gone = || Conflict(format!("the {key} was removed, or restored again, meanwhile"));
+        match found.ok_or_else(gone)? {
+            Restore { error: Some(why), .. } => return Err(Conflict(why)),
+            restore if restore.has_ended => return Ok(restore),
+            // Also missed events mean that it may have changed.
+            _ => drop(events.recv().await),
         }
-        switched
-    });
-    ending.await.map_err(|it| ObjectError::Unavailable(it.to_string()))?.map(|()| answer)
+    }
+}
+
+/// The restore of a volume, if this request has stored it.
+fn restore_of(table: &Table, key: &Key, request: &str) -> Option<Restore> {
+    let restore = table.volume(&key.namespace, &key.name)?.restore?;
+    (restore.request == request).then_some(*restore)
 }
 
 async fn choose_agent(
@@ -106,20 +132,22 @@ fn choose_snapshot<'a>(all: &'a [Snapshot], wish: &Wish) -> Result<&'a Snapshot,
 }
 
 /// After a volume has lost its data, its latest snapshot is the one that nobody wants back.
-fn check_latest(all: &[Snapshot], wish: &Wish) -> Result<(), ObjectError> {
-    let warning = History::of(&wish.volume, all).warning();
+fn check_latest(all: &[Snapshot], chosen: &Snapshot, wish: &Wish) -> Result<(), ObjectError> {
+    let damage = || "it is not of one instant, so its database may be damaged".to_owned();
+    let warning = History::of(&wish.volume, all).warning().map(|warning| warning.detail);
+    let warning = warning.or_else(|| chosen.has_torn_database().then(damage));
     match warning.filter(|_| wish.replace && wish.snapshot.is_none()) {
         Some(warning) => Err(Conflict(format!(
             "the latest snapshot of {} may lack your data: {}. Choose one with --snapshot ID, or --snapshot latest",
             wish.volume,
-            warning.detail.trim_end_matches('?')
+            warning.trim_end_matches('?')
         ))),
         None => Ok(()),
     }
 }
 
 /// Makes a change at a moment when the volume has no claims. A task that fails for lack of the data has short ones.
-async fn once_unused<T>(
+pub(super) async fn once_unused<T>(
     objects: &Objects,
     key: &Key,
     decide: impl Fn(&mut Transaction<'_>) -> Result<T, ObjectError>,
@@ -149,13 +177,16 @@ async fn once_unused<T>(
     }
 }
 
-/// Makes a new volume one whose data is missing. Returns the volume, and whether it was used before.
+/// Stores a restore in its volume, in place of an earlier one. A new volume becomes one whose data is missing.
 fn reserve(
     transaction: &mut Transaction<'_>,
     key: &Key,
-    home: &Home,
+    new: &Restore,
     wish: &Wish,
-) -> Result<(Object, bool), ObjectError> {
+) -> Result<(), ObjectError> {
+    if restore_of(transaction.table, key, &new.request).is_some() {
+        return Ok(());
+    }
     let object = match transaction.table.get(key) {
         Some(object) => Object::clone(object),
         None => create_volume(transaction, key.clone(), &Volume::default())?,
@@ -165,46 +196,19 @@ fn reserve(
             "the {key} has a driver or options: restore to another name"
         )));
     }
-    match object.volume_status() {
+    let mut status = match object.volume_status() {
         status @ Status { generation: 0, .. } => {
-            let agent = Some(home.clone());
-            let status = json!(Status { agent, generation: 1, awaits_restore: true, ..status });
-            Ok((transaction.put(Object { status, ..object }), false))
+            Status { agent: Some(new.agent.clone()), generation: 1, awaits_restore: true, ..status }
         }
-        Status { awaits_restore: true, conflict: None, .. } => Ok((object, false)),
-        _ if wish.replace => Ok((object, true)),
-        _ => Err(Conflict(format!("the {key} exists: give --replace, or another name with --to"))),
-    }
-}
-
-fn switch(
-    transaction: &mut Transaction<'_>,
-    old: &Object,
-    had_data: bool,
-    (id, home): (&str, &Home),
-) -> Result<(), ObjectError> {
-    let found = transaction.table.get(&old.key).filter(|it| it.status["id"] == old.status["id"]);
-    let changed = || Conflict(format!("the {} was removed, moved or restored meanwhile", old.key));
-    let object = Object::clone(found.ok_or_else(changed)?);
-    tell_backups(transaction, &object.key);
-    let mut status = object.volume_status();
-    if let Some(former) = status.agent.replace(home.clone()) {
-        let after = had_data.then(|| (transaction.now + REPLACED_KEPT).to_string());
-        delete_on(transaction, &object, (&status.id, former), after);
-    }
-    status.switch_copy(id);
+        status @ Status { awaits_restore: true, conflict: None, .. } => status,
+        status if wish.replace => status,
+        _ => {
+            return Err(Conflict(format!(
+                "the {key} exists: give --replace, or another name with --to"
+            )));
+        }
+    };
+    status.restore = Some(Box::new(Restore { replaces: status.id.clone(), ..new.clone() }));
     transaction.put(Object { status: json!(status), ..object });
     Ok(())
-}
-
-/// The backups of a restored volume keep their last snapshot of it, and don't warn of the change.
-fn tell_backups(transaction: &mut Transaction<'_>, volume: &Key) {
-    let table = transaction.table;
-    for backup in table.list(Backup::KIND.name, Some(&volume.namespace)) {
-        if backup.backup().is_some_and(|it| it.covers(&volume.name)) {
-            let mut status = backup.backup_status();
-            status.restored.insert(volume.name.clone(), transaction.now.to_string());
-            transaction.put(Object { status: json!(status), ..Object::clone(backup) });
-        }
-    }
 }

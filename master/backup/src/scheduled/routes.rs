@@ -1,4 +1,7 @@
 //! `/backups/run`, `/backups/verify`, `/backups/snapshots` and `/backups/restore`. Each answers when its work has ended.
+//!
+//! The work goes on without the connection. A client that has lost it asks again with `runs` or `request`, and then
+//! waits for the same work.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +34,8 @@ pub async fn answer(backups: &Backups, path: &str, request: Request) -> Response
     let answer = tokio::select! {
         answer = Box::pin(carry_out(backups, path, request)) => answer,
         () = backups.term.ended() => {
-            let why = "this master leads no more: the next one repeats a run, but no restore";
-            Err(Conflict(why.to_owned()).into())
+            let why = "this master leads no more: the next one takes over what has begun";
+            Err(ObjectError::Unavailable(why.to_owned()).into())
         }
     };
     answer.map_or_else(Rejection::into_response, |it| {
@@ -65,10 +68,15 @@ async fn carry_out(
     }
     if path == RUN || path == VERIFY {
         let task = if path == RUN { Task::Save } else { Task::Verify };
-        return Ok(json!(run_now(&term.objects, &key, task).await?));
+        let runs = request.query.filled("runs").map(str::parse).transpose();
+        let status = match runs.map_err(|_| Invalid("'runs' must be a number".to_owned()))? {
+            Some(runs) => wait_again(&term.objects, &key, task, runs).await?,
+            None => run_now(&term.objects, &key, task).await?,
+        };
+        return Ok(json!(status));
     }
-    let _turn = backups.turns.take(&key.namespace).await;
     if path == SNAPSHOTS {
+        let _turn = backups.turns.take(&key.namespace).await;
         let all = snapshots(term, &key, &backup, repository, request.query.filled("agent")).await;
         return Ok(json!(describe(&all.map_err(Conflict)?)));
     }
@@ -80,7 +88,10 @@ async fn carry_out(
     let volume = Key::of::<Volume>(&key.namespace, wish.to.as_ref().unwrap_or(&wish.volume));
     meros_volumes::check_name(&volume.name).map_err(Invalid)?;
     check(term, &request, Action::UpdateObject, &volume)?;
-    Ok(restore(term, &repository, volume, &wish).await?)
+    let new_id = || uuid::Uuid::new_v4().to_string();
+    let id = request.query.filled("request").map_or_else(new_id, str::to_owned);
+    check_name(&id).map_err(|why| Invalid(format!("request: {why}")))?;
+    Ok(restore(backups, (&key, repository), volume, wish, id).await?)
 }
 
 fn key_of(Request { query, .. }: &Request) -> Result<Key, String> {
@@ -105,6 +116,22 @@ async fn run_now(objects: &Objects, key: &Key, task: Task) -> Result<Status, Obj
     let (first, was_due) = make_due(objects, key, task).await?;
     let status = until_ended(objects, key, task, first).await?;
     if !was_due {
+        return Ok(status);
+    }
+    until_ended(objects, key, task, make_due(objects, key, task).await?.0).await
+}
+
+/// For a client whose earlier call may have arrived. So many `runs` had ended before that call.
+async fn wait_again(
+    objects: &Objects,
+    key: &Key,
+    task: Task,
+    runs: u64,
+) -> Result<Status, ObjectError> {
+    let found = objects.read(|it| it.table.get(key).map(|backup| backup.backup_status()));
+    let mut status = found.ok_or_else(|| ObjectError::Missing(key.clone()))?;
+    let progress = task.progress(&mut status);
+    if progress.runs > runs && !*progress.is_by_hand {
         return Ok(status);
     }
     until_ended(objects, key, task, make_due(objects, key, task).await?.0).await

@@ -1,18 +1,22 @@
-//! One run of a backup. Its volumes take turns, so only one member of a database is quiesced at a time.
+//! One run of a backup. Its volumes take turns, so only one member of a database is quiesced or frozen at a time. Only
+//! the volumes that one task writes are saved together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use meros_master_core::AgentView;
 use meros_master_term::Term;
 use meros_master_term::objects::Transaction;
 use meros_objects::kinds::backup::{BACKUP_VOLUMES_MAX, CLUSTER, Deletion, Status};
 use meros_objects::kinds::volume::Volume;
-use meros_objects::{Key, Object};
+use meros_objects::{Key, Object, Table};
+use meros_proto::cluster_version::Gate;
 use meros_proto::spans;
 use meros_proto::time::Timestamp;
-use meros_restic::{Backup, Contents, Outcome, Policy, Repository, Work};
+use meros_restic::{Backup, Contents, Outcome, Policy, Repository, Saved, Source, Work};
 use meros_runtime::clock::Clock;
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::{private, whole_file};
@@ -67,6 +71,18 @@ async fn save_all(backups: &Backups, key: &Key) -> Outcomes {
         return Err(format!("it has more than {BACKUP_VOLUMES_MAX} volumes"));
     }
     let mut outcomes = BTreeMap::new();
+    if backup.before.is_empty() && term.objects.read(|it| is_judged(&it.table)) {
+        for group in groups_of(term, &repository, &key.namespace, names).await {
+            let limit = limit.saturating_mul(u32::try_from(group.len()).unwrap_or(u32::MAX));
+            let saving = save_group(backups, &backup, &status, &repository, &key.namespace, &group);
+            let late = |_| Err(format!("it took longer than {}", spans::text(limit)));
+            match timeout(limit, saving).await.unwrap_or_else(late) {
+                Ok(saved) => outcomes.extend(saved),
+                Err(why) => outcomes.extend(group.into_iter().map(|name| (name, Err(why.clone())))),
+            }
+        }
+        return Ok(outcomes);
+    }
     for name in names {
         let volume = Key::of::<Volume>(&key.namespace, &name);
         let policy = policy_of(&backup, &status, &name);
@@ -88,6 +104,66 @@ fn policy_of(backup: &Backup, status: &Status, volume: &str) -> Policy {
     }
 }
 
+/// Agents of the previous release freeze no task, and its masters would take a local backup for a good one.
+fn is_judged(table: &Table) -> bool {
+    table.cluster_version().allows(Gate::JUDGED_BACKUPS)
+}
+
+/// Divides volumes into those that are saved together. Only their agent knows which tasks write to them.
+async fn groups_of(
+    term: &Term,
+    repository: &Repository,
+    namespace: &str,
+    names: BTreeSet<String>,
+) -> Vec<Vec<String>> {
+    let (mut groups, mut by_agent) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
+    for name in names {
+        let status = term.objects.read(|it| it.table.volume(namespace, &name));
+        match status.and_then(|status| status.claims.into_iter().next()) {
+            Some(claim) => by_agent.entry(claim.agent).or_default().push(name),
+            None => groups.push(vec![name]),
+        }
+    }
+    for (id, volumes) in by_agent {
+        let mut found = None;
+        if volumes.len() > 1
+            && let Ok(agent) = agents::wait_for(term, Some(&id)).await
+        {
+            let work = Work::Group { namespace: namespace.to_owned(), volumes: volumes.clone() };
+            found = agents::order::<Vec<Vec<String>>>(term, &agent, repository, work).await.ok();
+        }
+        // One group is always right, and its attempt reports what is wrong with the agent.
+        groups.extend(found.unwrap_or_else(|| vec![volumes]));
+    }
+    groups
+}
+
+/// The volumes have one agent.
+async fn save_group(
+    backups: &Backups,
+    backup: &Backup,
+    status: &Status,
+    repository: &Repository,
+    namespace: &str,
+    names: &[String],
+) -> Outcomes {
+    let keys = Vec::from_iter(names.iter().map(|name| Key::of::<Volume>(namespace, name)));
+    let agent = agent_of(&backups.term, keys.first().ok_or("it has no volumes")?).await?;
+    let mut sources = Vec::new();
+    for key in &keys {
+        sources.push(source_of(backups, &agent, key, policy_of(backup, status, &key.name)).await?);
+    }
+    let is_confined = backups.term.objects.read(|it| it.table.rules(namespace).is_some());
+    let work = Work::SaveInstant { sources, is_confined, backup: Box::new(backup.clone()) };
+    let mut saved: BTreeMap<String, Result<Outcome, String>> =
+        agents::order(&backups.term, &agent, repository, work).await?;
+    let outcome_of = |name: &String| {
+        let outcome = saved.remove(name).unwrap_or_else(|| Err("it was left out".to_owned()));
+        (name.clone(), outcome.map_err(|why| format!("on {}: {why:.2000}", agent.spec.hostname)))
+    };
+    Ok(names.iter().map(outcome_of).collect())
+}
+
 async fn save_volume(
     backups: &Backups,
     backup: &Backup,
@@ -96,27 +172,43 @@ async fn save_volume(
     key: &Key,
 ) -> Result<Outcome, String> {
     let term = &backups.term;
-    let (volume, rules) =
-        term.objects.read(|it| (it.table.get(key).cloned(), it.table.rules(&key.namespace)));
-    let volume = volume.ok_or("there is no such volume")?;
-    let status = volume.volume_status();
+    let agent = agent_of(term, key).await?;
+    let Source { volume, grant, is_used_elsewhere, policy } =
+        source_of(backups, &agent, key, policy).await?;
+    if is_used_elsewhere && !(backup.before.is_empty() && backup.after.is_empty()) {
+        return Err("several agents use it, and its commands can run only on one".to_owned());
+    }
+    let is_confined = term.objects.read(|it| it.table.rules(&key.namespace).is_some());
+    let work = Work::Save { volume, grant, is_confined, backup: Box::new(backup.clone()), policy };
+    agents::order(term, &agent, repository, work).await
+}
+
+/// The agent that saves a volume.
+async fn agent_of(term: &Term, key: &Key) -> Result<Arc<AgentView>, String> {
+    let status = term.objects.read(|it| it.table.volume(&key.namespace, &key.name));
+    let status = status.ok_or("there is no such volume")?;
     if status.generation == 0 {
         return Err("it has no data yet".to_owned());
     }
-    if status.claims.len() > 1 && !(backup.before.is_empty() && backup.after.is_empty()) {
-        return Err("several agents use it, and its commands can run only on one".to_owned());
-    }
     let home = status.agent.map(|it| it.id).or(status.claims.first().map(|it| it.agent.clone()));
-    let agent = agents::wait_for(term, home.as_deref()).await?;
+    agents::wait_for(term, home.as_deref()).await
+}
+
+async fn source_of(
+    backups: &Backups,
+    agent: &AgentView,
+    key: &Key,
+    policy: Policy,
+) -> Result<Source, String> {
+    let volume = backups.term.objects.read(|it| it.table.get(key).cloned());
+    let volume = volume.ok_or("there is no such volume")?;
     let grant = backups.secrets.grant_by_name(&agent.id, key).await.map_err(|it| it.to_string())?;
-    let work = Work::Save {
+    Ok(Source {
         volume: key.name.clone(),
         grant,
-        is_confined: rules.is_some(),
-        backup: Box::new(backup.clone()),
+        is_used_elsewhere: volume.volume_status().claims.len() > 1,
         policy: Policy { created: Some(volume.created.clone()), ..policy },
-    };
-    agents::order(term, &agent, repository, work).await
+    })
 }
 
 async fn save_cluster(
@@ -138,7 +230,7 @@ async fn save_cluster(
         let made = crate::of(&term.masters, &term.store, &term.identity.work_dir).await;
         let (data, _) = made.map_err(|it| it.to_string())?;
         let new =
-            history.next(&policy, Contents { bytes: data.len() as u64, is_unprepared: false });
+            history.next(&policy, Contents { bytes: data.len() as u64, ..Contents::default() });
         let (work_dir, folder) = (term.identity.work_dir.clone(), scratch.clone());
         let laid_out = async { spawn_blocking(move || lay_out(&work_dir, &folder, &data)).await? };
         laid_out.await.map_err(|error: io::Error| format!("{}: {error}", scratch.display()))?;
@@ -189,7 +281,8 @@ fn record(
         status.restored.retain(|name, _| all.contains_key(name));
         for (name, outcome) in all {
             let Ok(Outcome { saved, deleted, .. }) = outcome else { continue };
-            status.saved.insert(name.clone(), saved.clone());
+            let local = saved.local.clone().filter(|_| is_judged(transaction.table));
+            status.saved.insert(name.clone(), Saved { local, ..saved.clone() });
             if !deleted.is_empty() {
                 let snapshots = deleted.iter().rev().take(DELETED_NAMED_MAX).cloned().collect();
                 let deletion =

@@ -159,9 +159,7 @@ impl Status {
         let home = self.agent.as_ref().map_or("", |home| &home.hostname);
         let Some(conflict) = &self.conflict else {
             if self.awaits_restore {
-                let remedy =
-                    "if that has failed, repeat `meros backup restore`, or remove the volume";
-                return Some(format!("waits for a restore, so its data is missing: {remedy}"));
+                return Some(self.lack_of_restore());
             }
             let waiting = || format!("waits for its agent {home} to take it out of the trash");
             return self.reinstating.then(waiting);

@@ -9,6 +9,7 @@ mod identity;
 mod ledger;
 mod moves;
 mod reference;
+mod restore;
 mod sent_files;
 mod spec;
 mod status;
@@ -23,6 +24,7 @@ pub use ledger::{
 };
 pub use moves::{Move, MoveOrder, TOGETHER_MAX, advance_moves};
 pub use reference::{DRIVER, Reference, add_grants, is_reference, remove_grants};
+pub use restore::Restore;
 pub use sent_files::SentFiles;
 pub use spec::{LOCAL, Storage, Volume, check_name};
 pub use status::{Claim, Home, Status};

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Conflict, Move, Removal};
+use crate::{Conflict, Move, Removal, Restore};
 
 /// The most agents that use a volume at once.
 const CLAIMS_MAX: usize = 1_000;
@@ -61,6 +61,9 @@ pub struct Status {
     /// It was created by a restore that hasn't ended, so it has no data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_restore: bool,
+    /// Its latest restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Box<Restore>>,
     /// Only in an entry of the trash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removal: Option<Removal>,

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use meros_agent_containers::containerizer::Freezable;
 use meros_agent_containers::task_commands::exec::{answer_of_session, not_started, within};
 use meros_agent_core::checks::Answer;
 use meros_plugin_api::container_runtime::{ExecCommand, Session};
@@ -32,6 +33,12 @@ pub trait Tasks: Sync {
         &self,
         all: &BTreeSet<String>,
     ) -> impl Future<Output = Result<Vec<Exec>, String>> + Send;
+
+    /// Finds the cgroups of these containers. The error says why one of them can't be frozen.
+    fn freezable(
+        &self,
+        all: &BTreeSet<String>,
+    ) -> impl Future<Output = Result<Freezable, String>> + Send;
 }
 
 /// A command for the tasks of a volume.

@@ -3,31 +3,16 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
 use meros_images::{owner, tree};
 use meros_link::volumes as link;
 use meros_restic::{Restic, Saved};
-use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::{private, whole_file};
 
-use super::{holes, size};
+use super::holes;
+use super::survey::Survey;
 use crate::volumes::folder::{Folder, Name, Record};
 use crate::volumes::state::Volumes;
-
-/// Tells this process's unfinished restores from those of earlier agents.
-static RUN: LazyLock<String> = LazyLock::new(|| format!("{:016x}", rand::random::<u64>()));
-
-/// Has the layout of the folder of volumes. Dropping it removes what is still there.
-struct Stage(Folder);
-
-impl Drop for Stage {
-    fn drop(&mut self) {
-        let path = self.0.path.clone();
-        // After a failure, the next agent sweeps it.
-        spawn_blocking(move || tree::remove(&path));
-    }
-}
 
 impl Volumes {
     pub(super) async fn restore(
@@ -39,7 +24,7 @@ impl Volumes {
     ) -> Result<(), String> {
         let record = Record::of(&link::Volume { id, namespace, name, spec: "{}".to_owned() })?;
         let id = record.id.clone();
-        let stage = Stage(Folder::at(self.of_backups("restores").join(&*RUN).join(&id)));
+        let stage = self.new_stage();
         let entries = stage.0.path.join("entries");
         let entries =
             stage.0.run(move |_| private::make_folder(&entries).map(|()| entries)).await?;
@@ -74,8 +59,7 @@ impl Volumes {
     /// Restores the latest snapshot of a volume into a scratch folder, and removes that again.
     pub(super) async fn try_restore(&self, restic: &Restic, volume: &str) -> Result<Saved, String> {
         let latest = restic.latest(volume).await?;
-        let name = format!("scratch-{:016x}", rand::random::<u64>());
-        let stage = Stage(Folder::at(self.of_backups("restores").join(&*RUN).join(name)));
+        let stage = self.new_stage();
         let measure_room = |stage: &Folder| {
             private::make_folder(&stage.path)?;
             let disk = rustix::fs::statvfs(&stage.path)?;
@@ -89,20 +73,10 @@ impl Volumes {
         }
         restic.restore(&latest.snapshot, &stage.0.path).await?;
         let measure_and_remove = |stage: &Folder| {
-            let bytes = owner::act(|| size::bytes_below(&only_directory_in(&stage.path)?))?;
+            let bytes = owner::act(|| Survey::of(&only_directory_in(&stage.path)?))?.bytes;
             tree::remove(&stage.path).map(|()| bytes)
         };
         Ok(Saved { bytes: stage.0.run(measure_and_remove).await?, ..latest })
-    }
-
-    pub(super) async fn sweep_restores(&self) {
-        let folder = self.of_backups("restores");
-        let sweep = self.folder.run(|_| {
-            let mut earlier = fs::read_dir(folder)?.flatten().filter(|it| it.file_name() != **RUN);
-            earlier.try_for_each(|it| tree::remove(&it.path()))
-        });
-        // They only take space.
-        let _ = sweep.await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Makes a snapshot of a volume.
+//! Claims a volume for a backup, and makes a snapshot of it between two commands.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -9,14 +9,26 @@ use meros_images::owner;
 use meros_restic::{Backup, Contents, History, Outcome, Policy, Restic, Saved, Snapshot};
 use meros_runtime::spawn::spawn;
 use meros_volumes::Reference;
+use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
 
 use super::commands::{Command, Exec, Tasks};
-use super::size;
+use super::survey::Survey;
 use crate::volumes::folder::Name;
 use crate::volumes::granted_namespace;
-use crate::volumes::own_use::Purpose;
-use crate::volumes::state::Volumes;
+use crate::volumes::own_use::{Purpose, User};
+use crate::volumes::state::{Slot, Volumes};
+
+/// A volume that is mounted for a backup.
+pub(super) struct Claimed {
+    pub(super) name: Name,
+    pub(super) directory: PathBuf,
+    /// For reading that directory.
+    pub(super) reader: Restic,
+    pub(super) history: History,
+    pub(super) turn: OwnedMutexGuard<Slot>,
+    user: User,
+}
 
 /// A snapshot for which everything is ready.
 struct Attempt {
@@ -38,15 +50,13 @@ struct Made {
 }
 
 impl Volumes {
-    pub(super) async fn save(
+    pub(super) async fn claim_for_backup(
         self: &Arc<Self>,
-        restic: Restic,
+        restic: &Restic,
         reference: Reference,
         is_confined: bool,
-        backup: Backup,
-        policy: Policy,
-        tasks: &impl Tasks,
-    ) -> Result<Outcome, String> {
+        policy: &Policy,
+    ) -> Result<Claimed, String> {
         let namespace = granted_namespace(&reference).ok_or("its grant is none")?;
         let name = (namespace.to_owned(), reference.name.clone());
         let turn = self.backup_turn(&name).await;
@@ -68,6 +78,20 @@ impl Volumes {
             let folder = directory.clone();
             reader = reader.prepared_by(move |command| follow_no_links(command, &folder));
         }
+        Ok(Claimed { name, directory, reader, history, turn, user })
+    }
+
+    pub(super) async fn save(
+        self: &Arc<Self>,
+        restic: Restic,
+        reference: Reference,
+        is_confined: bool,
+        backup: Backup,
+        policy: Policy,
+        tasks: &impl Tasks,
+    ) -> Result<Outcome, String> {
+        let Claimed { name, directory, reader, history, turn, user } =
+            self.claim_for_backup(&restic, reference, is_confined, &policy).await?;
         let containers = match backup.before.is_empty() && backup.after.is_empty() {
             true => BTreeSet::new(),
             false => self.writers_of(&name).await?,
@@ -105,9 +129,9 @@ impl Volumes {
                 .map_err(|why| format!("the command before it has failed: {why}"))?;
             // restic 0.14 stores no size, and a snapshot's tags have to be known before it.
             let top = directory.clone();
-            let bytes = self.folder.run(move |_| owner::act(|| size::bytes_below(&top))).await?;
+            let bytes = self.folder.run(move |_| owner::act(|| Survey::of(&top))).await?.bytes;
             let is_unprepared = !before.argv.is_empty() && tasks.is_empty();
-            let snapshot = history.next(policy, Contents { bytes, is_unprepared });
+            let snapshot = history.next(policy, Contents { bytes, is_unprepared, torn: None });
             restic.save(&snapshot, directory).await.map(|saved| (snapshot, saved))
         };
         let saved = tokio::select! {
@@ -129,7 +153,7 @@ impl Volumes {
     }
 
     /// The tasks of a moving volume would stay stopped until the end of the snapshot.
-    async fn until_claim_must_end(&self, name: &Name) {
+    pub(super) async fn until_claim_must_end(&self, name: &Name) {
         let mut duties = self.leader.duties.subscribe();
         while !self.leader.stopped().contains(name) && duties.changed().await.is_ok() {}
     }

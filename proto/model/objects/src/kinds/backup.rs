@@ -142,6 +142,15 @@ pub struct Saved {
     /// Why it may lack the data that its user expects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<Warning>,
+    /// Why its files may be of different moments.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub torn: Option<String>,
+    /// For how long the volume's tasks were frozen.
+    #[serde(rename = "frozenMillis", skip_serializing_if = "Option::is_none")]
+    pub frozen_millis: Option<u64>,
+    /// Why it would be lost with the host that has made it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local: Option<String>,
 }
 
 /// A doubt about a volume's latest snapshot.
@@ -330,5 +339,10 @@ mod tests {
         assert_eq!((json!(pause.spec::<Pause>()), pause.key), (pause.spec, Pause::key()));
         let read = json!([backup.backup(), backup.backup_status()]);
         assert_eq!(read, json!([backup.spec, backup.status]));
+
+        let sample = include_str!("../../../../../tests/formats/0.5.0/backup-objects.json");
+        let [destination, backup]: [Object; 2] = serde_json::from_str(sample).unwrap();
+        assert_eq!(json!(destination.spec::<Destination>()), destination.spec);
+        assert_eq!(json!(backup.backup_status()), backup.status);
     }
 }

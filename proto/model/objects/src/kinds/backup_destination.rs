@@ -15,6 +15,9 @@ pub struct Destination {
     pub region: String,
     /// Those whose backups may use it.
     pub namespaces: Vec<String>,
+    /// The admin says that its data outlasts the hosts, although it looks like their own, as a cloud's disk does.
+    #[serde(rename = "external", skip_serializing_if = "std::ops::Not::not")]
+    pub is_external: bool,
     /// Only in a PUT: they are stored apart and encrypted. Without them, those of the same URL stay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials: Option<Credentials>,

@@ -59,15 +59,18 @@ impl Table {
         if let Some(error) = status.verification.error {
             add("unverified", format!("`meros backup verify` has failed: {error}"));
         }
-        for (volume, saved) in status.saved {
-            if let Some(warning) = saved.warning {
+        for (volume, saved) in &status.saved {
+            if let Some(warning) = &saved.warning {
                 add(warning.concern.state(), format!("{volume}: {}", warning.detail));
             }
+        }
+        if let Some(why) = status.saved.into_values().find_map(|saved| saved.local) {
+            add("local", format!("it would be lost with its host: {why}"));
         }
         all
     }
 
-    /// One word for a list. Only a backup that holds current data of all its volumes is `ok`.
+    /// One word for a list. Only a backup that holds current data of all its volumes, away from their hosts, is `ok`.
     pub fn state_of_backup(&self, backup: &Object, now: Timestamp) -> &'static str {
         let (spec, status) = (backup.backup().unwrap_or_default(), backup.backup_status());
         let is_paused = self.pause().is_some() && !status.is_by_hand;
@@ -123,6 +126,12 @@ mod tests {
         check(&volumes("shop", &["db-0"]), json!({"saved": {}}), "new", &[]);
         check(&volumes("shop", &["dbs"]), json!({}), "incomplete", &["incomplete"]);
         check(&volumes("blog", &["db"]), json!({}), "incomplete", &["incomplete"]);
+    }
+
+    #[test]
+    fn a_snapshot_on_the_host_of_its_volume_is_not_ok() {
+        let saved = json!({"db-0": {}, "db-1": {"local": "/vault is on its disk"}});
+        check(&volumes("shop", &["db-0", "db-1"]), json!({"saved": saved}), "local", &["local"]);
     }
 
     #[test]

@@ -51,6 +51,9 @@ pub struct Settings {
     /// The namespaces that may use it, with commas between them; '' for none [default: as before, or default]
     #[arg(long, value_name = "NAMES")]
     namespaces: Option<String>,
+    /// Its data outlasts the hosts although it looks like their own, as on a SAN or a cloud's disk [default: as before for this URL]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    external: Option<bool>,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -67,8 +70,16 @@ pub(super) async fn run(order: Order) -> Result<(), Failure> {
 }
 
 async fn set(settings: Settings) -> Result<(), Failure> {
-    let Settings { name, url, password_file, access_key_file, region, namespaces, cluster } =
-        settings;
+    let Settings {
+        name,
+        url,
+        password_file,
+        access_key_file,
+        region,
+        namespaces,
+        external,
+        cluster,
+    } = settings;
     let key = access_key_file.as_deref().map(read).transpose()?.unwrap_or_default();
     let (id, secret) = key.split_once(':').unwrap_or((&key, ""));
     let credentials = password_file.as_deref().map(read).transpose()?.map(|password| Credentials {
@@ -83,6 +94,8 @@ async fn set(settings: Settings) -> Result<(), Failure> {
         .find(|it| it.key.name == name)
         .and_then(|it| it.spec());
     let region = region.or_else(|| Some(old.as_ref().filter(|it| it.url == url)?.region.clone()));
+    let is_external =
+        external.unwrap_or(old.as_ref().is_some_and(|it| it.url == url && it.is_external));
     let namespaces = match (namespaces, old) {
         (None, Some(old)) => old.namespaces,
         (given, _) => given
@@ -92,14 +105,20 @@ async fn set(settings: Settings) -> Result<(), Failure> {
             .map(str::to_owned)
             .collect(),
     };
-    let spec = Destination { url, region: region.unwrap_or_default(), namespaces, credentials };
+    let spec = Destination {
+        url,
+        region: region.unwrap_or_default(),
+        namespaces,
+        is_external,
+        credentials,
+    };
     outln!("{} is set", objects(&cluster).put(&name, &json!({"spec": spec})).await?.key);
     if spec.credentials.is_some() {
         errln!(
             "Keep the password away from the cluster: it isn't shown again, and no backup opens without it."
         );
     }
-    if spec.is_directory() {
+    if spec.is_directory() && !is_external {
         errln!(
             "Each host writes to its own {}. Mount shared storage there, or backups are lost with their host.",
             spec.url

@@ -4,6 +4,7 @@ mod destination;
 pub mod list;
 mod settings;
 mod snapshots;
+mod waiting;
 
 use meros_api::backups::{Restored, Wish};
 use meros_cli_shared::client::api::Api;
@@ -17,10 +18,10 @@ use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::text;
 use meros_objects::kinds::backup::{Backup, ClusterBackup, Status};
 use meros_objects::{Object, Spec};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use self::settings::Settings;
+use self::waiting::post_until_answered;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Order {
@@ -60,7 +61,7 @@ pub enum Order {
         #[command(flatten)]
         format: Format,
     },
-    /// Give a volume the data of a snapshot
+    /// Give a volume the data of a snapshot. The cluster goes on if this command is interrupted
     #[command(mut_arg("of_cluster", |it| it.hide(true)))]
     Restore(Restore),
     /// Remove a backup, and end its run. Its snapshots stay
@@ -114,24 +115,34 @@ impl Named {
         self.place.objects(if self.of_cluster { ClusterBackup::KIND } else { Backup::KIND })
     }
 
-    /// Starts a run or a verification, and returns the status after it.
-    async fn start(&self, route: &str, label: &str) -> Result<Status, Failure> {
-        with_progress(label, self.call(route, Some(json!({})))).await
-    }
-
-    /// `route` may end with parameters. With a body it is a POST.
-    async fn call<T: DeserializeOwned>(
+    /// Starts a run or a verification, and returns the status after it. `runs` counts those that have ended.
+    async fn start(
         &self,
         route: &str,
-        body: Option<Value>,
-    ) -> Result<T, Failure> {
+        label: &str,
+        runs: fn(Status) -> u64,
+    ) -> Result<Status, Failure> {
+        let (master, before) = self.connect().await?;
+        let path = self.path(route);
+        let again = format!("{path}&runs={}", runs(before.backup_status()));
+        with_progress(label, post_until_answered(&master, [&path, &again], &json!({}))).await
+    }
+
+    /// Returns a client for long calls that has found a master, and the backup.
+    async fn connect(&self) -> Result<(Api, Object), Failure> {
+        let (backup, master) = (self.objects().get(&self.name).await?, self.master());
+        master.get::<Value>("/objects/pauses").await?;
+        Ok((master, backup))
+    }
+
+    fn master(&self) -> Api {
+        Api::master(&self.place.cluster.master).without_timeout()
+    }
+
+    /// `route` may end with parameters.
+    fn path(&self, route: &str) -> String {
         let (name, namespace) = (encoded(&self.name), encoded(self.place.namespace()));
-        let path = format!("{route}name={name}&namespace={namespace}&cluster={}", self.of_cluster);
-        let master = Api::master(&self.place.cluster.master).without_timeout();
-        match body {
-            Some(body) => master.post(&path, Some(&body)).await,
-            None => master.get(&path).await,
-        }
+        format!("{route}name={name}&namespace={namespace}&cluster={}", self.of_cluster)
     }
 }
 
@@ -180,21 +191,32 @@ async fn warn_of_definition(backup: &Named, stored: &Object) {
 }
 
 async fn run_now(backup: &Named) -> Result<(), Failure> {
-    let status = backup.start("/backups/run?", "backing up").await?;
+    let status = backup.start("/backups/run?", "backing up", |status| status.runs).await?;
     if let Some(why) = status.error {
         return Err(Failure::new(format!("the backup {} has failed: {why}", backup.name)));
     }
     for (name, it) in status.saved {
-        outln!("{name} is saved as snapshot {}, {}", escape(&it.snapshot), list::size(it.bytes));
-        if let Some(warning) = it.warning {
-            errln!("warning: {name}: {}", escape(&warning.detail));
+        let (id, size) = (escape(&it.snapshot), list::size(it.bytes));
+        let frozen =
+            it.frozen_millis.map(|millis| format!("; its tasks were frozen for {millis} ms"));
+        outln!("{name} is saved as snapshot {id}, {size}{}", frozen.unwrap_or_default());
+        let warnings = [
+            it.warning.map(|warning| warning.detail),
+            it.torn.map(|why| format!("its files are not of one instant: {why}")),
+            it.local.map(|why| format!("the snapshot would be lost with its host: {why}")),
+        ];
+        for warning in warnings.into_iter().flatten() {
+            errln!("warning: {name}: {}", escape(&warning));
         }
     }
     Ok(())
 }
 
 async fn verify(backup: &Named) -> Result<(), Failure> {
-    let verification = backup.start("/backups/verify?", "verifying").await?.verification;
+    let verification = backup
+        .start("/backups/verify?", "verifying", |status| status.verification.runs)
+        .await?
+        .verification;
     if let Some(why) = verification.error {
         return Err(Failure::new(format!("the verification of {} has failed: {why}", backup.name)));
     }
@@ -213,8 +235,10 @@ async fn restore(flags: Restore) -> Result<(), Failure> {
     let Restore { backup, volume, snapshot, to, replace, agent } = flags;
     let name = to.as_ref().unwrap_or(&volume).clone();
     let wish = json!(Wish { volume, to, snapshot, agent, replace });
+    let (master, _) = backup.connect().await?;
+    let path = backup.path(&format!("/backups/restore?request={}&", uuid::Uuid::new_v4()));
     let Restored { snapshot, agent } =
-        with_progress("restoring", backup.call("/backups/restore?", Some(wish))).await?;
+        with_progress("restoring", post_until_answered(&master, [&path, &path], &wish)).await?;
     let (id, time, host) = (&snapshot.id, minute(&snapshot.time), agent.hostname);
     outln!(
         "{}",

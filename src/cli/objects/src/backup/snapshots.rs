@@ -17,7 +17,7 @@ pub(super) async fn print(
     format: Format,
 ) -> Result<(), Failure> {
     let route = format!("/backups/snapshots?agent={}&", encoded(&agent.unwrap_or_default()));
-    let all: Vec<ListedSnapshot> = backup.call(&route, None).await?;
+    let all: Vec<ListedSnapshot> = backup.master().get(&backup.path(&route)).await?;
     if format.is_data() {
         format.print(&serde_json::json!(all));
         return Ok(());

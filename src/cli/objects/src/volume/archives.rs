@@ -92,9 +92,6 @@ async fn open_volume(name: &str, place: &Place) -> Result<(String, Transfer), Fa
         .filter(|_| status.generation > 0)
         .ok_or_else(|| Failure::new(format!("no agent has data of the {title}")))?;
     let agent = choose(place, Some(&home.id)).await?;
-    if !status.claims.is_empty() {
-        errln!("warning: the {title} is in use, so its files may change while they are read");
-    }
     Ok((title, open("volume-out", name, &agent, place, &[]).await?.1))
 }
 

@@ -227,7 +227,8 @@ fn row(volume: &Object) -> Vec<String> {
 pub fn state_of(status: &Status) -> String {
     match (&status.moving, status.claims.len(), status.generation) {
         _ if status.conflict.is_some() => "blocked by a conflict".to_owned(),
-        _ if status.awaits_restore => "waits for a restore".to_owned(),
+        _ if status.running_restore().is_some() => "being restored".to_owned(),
+        _ if status.awaits_restore => "restore failed".to_owned(),
         _ if status.reinstating => "being reinstated".to_owned(),
         (Some(it), ..) if it.stops_tasks => format!("moving to {}, tasks stopped", it.target()),
         (Some(it), ..) if it.is_ready && it.waits_for_tasks => {
