@@ -413,6 +413,9 @@ paths:
     post:
       operationId: preview
       summary: Check a whole definition and show what it would change (only in Meros)
+      description: With `force`, it may have the ports, virtual addresses and domains of other apps, which are to be removed first.
+      parameters:
+      - {$ref: '#/components/parameters/force'}
       requestBody:
         content:
           application/json:

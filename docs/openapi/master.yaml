@@ -62,7 +62,8 @@ paths:
               type: object
               properties:
                 change: {type: boolean}
-                ttl_seconds: {type: integer, minimum: 1, description: Without it the tokens don't expire}
+                ttl_seconds: {type: integer, minimum: 1, description: Without it the tokens last for a day}
+                lasting: {type: boolean, description: The tokens don't expire}
       responses:
         '200':
           description: OK
@@ -248,7 +249,7 @@ paths:
             schema:
               type: object
               properties:
-                force: {type: boolean, description: Wait only for the masters}
+                force: {type: boolean, description: Wait only for the masters and for open roles}
       responses:
         '200': {description: OK}
         default: {$ref: '#/components/responses/Error'}

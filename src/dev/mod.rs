@@ -16,6 +16,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use meros_agent::ClusterRegistry;
+use meros_cli::default_network::{Omitted, keep_private};
 use meros_cli::{Api, Definitions, EXIT_FAILED, Failure, Follower, Progress, fail, outln};
 use meros_plugin_api::container_runtime::RuntimeFactory;
 use meros_proto::containers::RuntimeKind;
@@ -174,7 +175,8 @@ async fn serve(
     }
 }
 
-async fn deploy(marathon: &Api, master: &str, apps: Definitions) -> Result<(), Failure> {
+async fn deploy(marathon: &Api, master: &str, mut apps: Definitions) -> Result<(), Failure> {
+    keep_private(&mut apps, marathon, Omitted::Kept).await?;
     let ids = apps.ids();
     outln!("deploying {}", ids.join(", "));
     let mut follower = Follower::start(marathon, master, &ids, Progress::Shown).await;

@@ -145,7 +145,7 @@ pub(super) fn warn_of_lost_files(reply: Reply, done: &ChangeDone) -> Reply {
     done.empty_starts.iter().take(WARNINGS_MAX).fold(reply, |reply, start| {
         let warning = match start {
             EmptyStart::ImageVolume { app } => format!(
-                "{app} loses the files in a VOLUME of its image with this change; only a volume at that very path keeps them"
+                "{app} loses the files in a VOLUME of its image with this change"
             ),
             EmptyStart::OwnFiles { app } => format!("{app} gets new containers, without what the present ones have written outside volumes"),
             EmptyStart::LeftDatabase { app, volume } => format!("{app} goes on without its database, which stays in the volume {volume}"),

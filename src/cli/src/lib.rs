@@ -14,7 +14,7 @@ pub mod grammar;
 mod verb;
 
 pub use commands::{completion, join_token, upgrade};
-pub use meros_cli_apps::app::Definitions;
+pub use meros_cli_apps::app::{Definitions, default_network};
 pub use meros_cli_objects::{context, login};
 pub use meros_cli_shared::client::addresses::Cluster;
 pub use meros_cli_shared::client::api::Api;

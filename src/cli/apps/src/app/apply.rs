@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use super::Definitions;
 use super::change::{Change, ChangeRequest, replace_labels};
+use super::default_network::{Omitted, keep_private};
 
 /// The apps, pods and jobs of files.
 pub struct Workloads {
@@ -27,9 +28,10 @@ pub struct Workloads {
 }
 
 impl Workloads {
-    pub fn of(files: Vec<File>) -> Result<Self, Failure> {
+    pub async fn of(files: Vec<File>, cluster: &Cluster) -> Result<Self, Failure> {
         let mut definitions = Definitions::with_jobs(files)?;
         let jobs = parents_first(definitions.take_jobs())?;
+        keep_private(&mut definitions, &Api::marathon(&cluster.marathon), Omitted::Reset).await?;
         Ok(Self { requests: definitions.requests().collect(), jobs })
     }
 

@@ -114,6 +114,11 @@ impl Definitions {
         self.apps.extract_if(.., |it| it.is_job()).map(|job| (job.source, job.app.into())).collect()
     }
 
+    /// Each definition with its absolute id.
+    pub(super) fn bodies_mut(&mut self) -> impl Iterator<Item = (String, &mut Map<String, Value>)> {
+        self.apps.iter_mut().map(|definition| (definition.id(), &mut definition.app))
+    }
+
     /// The apps' absolute ids.
     pub fn ids(&self) -> Vec<String> {
         self.apps.iter().map(Definition::id).collect()

@@ -3,6 +3,7 @@
 pub mod apply;
 pub mod change;
 pub mod collision;
+pub mod default_network;
 mod definitions;
 pub mod deployments;
 pub mod from_options;
@@ -41,6 +42,7 @@ use meros_sdk::http::Method;
 use serde_json::Value;
 
 use change::{Change, ChangeRequest};
+use default_network::{Omitted, keep_private};
 
 pub use definitions::Definitions;
 pub use scale::{resume, suspend};
@@ -117,7 +119,10 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
         Verb::Update(flags) => update::run(Scope::Any, *flags).await,
         Verb::Init(flags) => init::run(init::Kind::App, &flags),
         Verb::Deploy { files, change } => {
-            for (path, apps) in Definitions::read(&files)?.requests() {
+            let mut definitions = Definitions::read(&files)?;
+            let marathon = Api::marathon(&change.cluster.marathon);
+            keep_private(&mut definitions, &marathon, Omitted::Kept).await?;
+            for (path, apps) in definitions.requests() {
                 let (body, name_field) = (Some(apps.to_body()), &|path: &str| apps.locate(path));
                 change
                     .clone()

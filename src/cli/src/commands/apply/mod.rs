@@ -140,8 +140,8 @@ impl<'a> Plan<'a> {
         if !objects.iter().any(Planned::creates_current_namespace) {
             namespace::require(&change.cluster.master).await?;
         }
-        let (workloads, projects) =
-            (Workloads::of(workloads)?, AppliedProject::read_all(&projects)?);
+        let workloads = Workloads::of(workloads, &change.cluster).await?;
+        let projects = AppliedProject::read_all(&projects)?;
         let mut plan = Self {
             source,
             change,
