@@ -6,7 +6,7 @@ use meros_proto::time::Now;
 use meros_service_core::ExtensionEvent;
 
 use crate::eviction_requests::EvictionRequests;
-use crate::instances::dead_hosts;
+use crate::instances::{dead_hosts, rejoined_hosts};
 use crate::state::{Marathon, Out};
 
 impl Marathon {
@@ -56,6 +56,7 @@ impl Marathon {
             self.survey_for_all(now);
         }
         dead_hosts::review(self, now, changed, out);
+        rejoined_hosts::review(self, now, out);
         self.review_agents(now, changed, out);
         self.reconsider_balance(changed);
         self.review_demand(now);

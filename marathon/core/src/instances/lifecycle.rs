@@ -69,6 +69,9 @@ impl Marathon {
         }
         self.unpin_volumes(&update);
         self.keep_place(now, &update);
+        if let Some(agent) = update.agent.as_ref().filter(|_| condition == Condition::Unreachable) {
+            super::rejoined_hosts::review_agent(self, now, agent, out);
+        }
         if let (true, Some(agent), Some(uuid)) =
             (self.connection.is_up(), update.agent, update.uuid)
         {

@@ -21,6 +21,7 @@ pub(crate) mod kill;
 mod lifecycle;
 mod pods;
 pub(crate) mod registry;
+pub(crate) mod rejoined_hosts;
 pub mod restarts;
 pub(crate) mod slots;
 pub(crate) mod tally;

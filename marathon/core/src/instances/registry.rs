@@ -130,6 +130,11 @@ impl Registry {
         ids.flatten().filter_map(|id| self.get(id))
     }
 
+    /// The agents that have instances.
+    pub(crate) fn agents(&self) -> impl Iterator<Item = &AgentId> {
+        self.placed.keys()
+    }
+
     /// The number of all instances on an agent.
     pub(crate) fn load(&self, agent: &AgentId) -> usize {
         self.placed.get(agent).map_or(0, |placed| placed.count)

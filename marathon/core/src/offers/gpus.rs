@@ -18,6 +18,8 @@ pub(super) fn is_kept(
     let total = marathon.agents.get(agent).map_or(free, |it| &it.total);
     let others = marathon.instances.all_of_agent(agent).map(|it| &*it.spec);
     objects(marathon.config.gpu_scheduling, (total, free), others, spec)
+        // An instance whose data is there can't run anywhere else, and the host may have got its GPUs later.
+        && !marathon.next_instances(spec).bound.contains_key(agent)
 }
 
 /// Whether that holds even while the agent is empty.

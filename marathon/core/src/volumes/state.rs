@@ -168,7 +168,7 @@ fn has_lost_state(marathon: &Marathon, instance: &Instance, target: &RunSpec) ->
 }
 
 /// The only agent on the host of one that has left the cluster. It finds the files in its work directory.
-fn next_on_same_host(agents: &AgentFeed, earlier: &Agent) -> Option<Arc<Agent>> {
+pub(crate) fn next_on_same_host(agents: &AgentFeed, earlier: &Agent) -> Option<Arc<Agent>> {
     let is_gone = agents.get(&earlier.id).is_none_or(|known| known.state == AgentState::Gone);
     if !is_gone || !agents.is_complete() {
         return None;

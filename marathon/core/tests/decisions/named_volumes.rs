@@ -13,6 +13,7 @@ use meros_service_core::AgentState::{Active, Draining, Unreachable};
 use meros_service_core::{EvictionReason, ObjectEvent};
 use serde_json::json;
 
+use crate::agent_feed::snapshot;
 use crate::world::{World, app, changed, id, task_of};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -96,6 +97,24 @@ fn an_instance_is_not_replaced_while_unreachable_and_then_waits_for_its_volume()
     world.list_agents(&[Active; 3]);
     world.run_until_deployed();
     assert_eq!(launches(&mut world), ["x@agent-2"; 2]);
+}
+
+#[test]
+fn an_instance_starts_again_when_its_host_is_back_as_a_new_agent() {
+    let mut world = World::with_feed(1, 3);
+    bind(&mut world, "x", 2);
+    world.deploy(&[with_volumes("/a", 1, &["x"])]);
+    world.master.set_reachable(2, false);
+    world.list_agents(&[Active, Active]);
+    world.run_for(60 * MINUTE);
+    assert_eq!(launches(&mut world), ["x@agent-2"]);
+
+    let mut agents = world.master.described();
+    agents[1].hostname = agents.pop().unwrap().hostname;
+    bind(&mut world, "x", 1);
+    world.batch(vec![snapshot(agents.into_iter().zip([Active; 2]))]);
+    world.run_for(MINUTE);
+    assert_eq!(launches(&mut world), ["x@agent-1"]);
 }
 
 #[test]
