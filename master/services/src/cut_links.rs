@@ -31,7 +31,7 @@ pub async fn report_cut_links(term: Arc<Term>, hub: Hub) {
         let view = term.ask(false, |reply| Input::ViewWithoutTasks { reply }).await;
         let Ok(Answer::View(snapshot)) = view else { continue };
         let with_address =
-            |agent: &AgentView| Some((agent.id.clone(), *addresses.get(agent.id.as_str())?));
+            |agent: &Arc<AgentView>| Some((agent.id.clone(), *addresses.get(agent.id.as_str())?));
         let silent = snapshot.agents.iter().filter(|agent| agent.has_missed_pings);
         let silent = Vec::from_iter(silent.filter_map(with_address));
         let inbox = &term.inbox;

@@ -31,7 +31,7 @@ impl Volumes {
                 match self.put_into_trash(removed.clone()).await {
                     Ok(name) => names.push(name),
                     Err(reason) => {
-                        warn!(reason, path = ?removed.path, "a volume isn't in the trash")
+                        warn!(reason, path = ?removed.path, "a volume isn't in the trash");
                     }
                 }
             }
