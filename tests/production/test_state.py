@@ -111,4 +111,7 @@ class State(Hosts):
         meros(self.one, f"app remove {app} --yes")
         owners = "cat /var/lib/meros/agent/image-volumes-v1/*/owner 2>/dev/null || :"
         wait_for("the release of its files", lambda: all(app not in host.run(owners) for host in self.lan.hosts))
+        eventually(self.one, f"{MEROS} volume reinstate image-{app}-data")
+        meros(self.one, f"app run --name found {QUICK} --volume image-{app}-data:/data redis")
+        self.has_its_key("found")
         self.assertIn(' pg"', "".join(host.run(owners) for host in self.lan.hosts))

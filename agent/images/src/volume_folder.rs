@@ -103,6 +103,20 @@ impl VolumeFolder {
         Ok(data)
     }
 
+    /// The directories of the built-in runtime, each with its path. That of an earlier image's is empty.
+    pub fn directories(&self) -> io::Result<Vec<(String, PathBuf)>> {
+        let (paths, mut all) = (self.paths().unwrap_or_default(), Vec::new());
+        for entry in fs::read_dir(&self.0)? {
+            let entry = entry?;
+            let (name, data) = (entry.file_name(), entry.path().join("data"));
+            let path = paths.iter().find(|path| *name_of(Path::new(path)) == *name);
+            if data.is_dir() && name.as_encoded_bytes().iter().all(u8::is_ascii_hexdigit) {
+                all.push((path.cloned().unwrap_or_default(), data));
+            }
+        }
+        Ok(all)
+    }
+
     /// The directory for all changes to `image`. Those to another image would hide the wrong files.
     pub fn changes_to(&self, image: &Image) -> PathBuf {
         self.0.join(format!("image-{}", &image.id.hex()[..16]))

@@ -19,7 +19,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use meros_agent_base::sandbox::look::aside;
-use meros_agent_base::sandbox::paths;
+use meros_agent_base::sandbox::{paths, removed_volumes};
 use meros_agent_base::work_dir;
 use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_containers::runtimes::Runtimes;
@@ -57,6 +57,8 @@ struct Folders {
     idle_since: HashMap<PathBuf, Instant>,
     /// The folder of each owner.
     owned: HashMap<String, PathBuf>,
+    /// Those that go to the trash when their container has ended. Until then they keep their owner on the disk.
+    discarded: HashMap<PathBuf, KeepVolumes>,
 }
 
 /// What the name of a folder is made of. A new id of the agent makes it another, since the task may have run elsewhere.
@@ -118,7 +120,7 @@ impl ImageVolumes {
         }
     }
 
-    /// Makes a folder last, or lets it expire again. Blocks if that is a change.
+    /// Makes a folder last, lets it expire again, or discards it. Blocks if that is a change.
     ///
     /// # Errors
     /// Those of the operating system.
@@ -147,8 +149,13 @@ impl ImageVolumes {
             }
             (Some(path), false) => {
                 folders.owned.remove(&owner);
-                VolumeFolder(path.clone()).set_owner(None)?;
-                if !folders.holders.contains_key(&path) {
+                let is_held = folders.holders.contains_key(&path);
+                match order.discard {
+                    true if is_held => drop(folders.discarded.insert(path.clone(), order.clone())),
+                    true => discard(work_dir, &path, order)?,
+                    false => VolumeFolder(path.clone()).set_owner(None)?,
+                }
+                if !is_held {
                     folders.idle_since.insert(path, Instant::now());
                     self.released.notify_one();
                 }
@@ -190,15 +197,20 @@ impl ImageVolumes {
         lock(&self.folders).held.get(container).cloned()
     }
 
-    /// A container's end is on record.
-    pub fn release(&self, container: &ContainerId) {
+    /// A container's end is on record. Returns whether its files were discarded.
+    pub fn release(&self, work_dir: &Path, container: &ContainerId) -> bool {
         let mut folders = lock(&self.folders);
-        let Some(path) = folders.held.remove(container) else { return };
+        let Some(path) = folders.held.remove(container) else { return false };
         folders.holders.remove(&path);
+        let order = folders.discarded.remove(&path);
+        if let Some(Err(error)) = order.as_ref().map(|order| discard(work_dir, &path, order)) {
+            warn!(%error, ?path, "could not put the volumes of an image into the trash");
+        }
         if path.exists() && expires(&path) {
             folders.idle_since.insert(path, Instant::now());
             self.released.notify_one();
         }
+        order.is_some()
     }
 
     /// Deletes the folders whose time is up, until it is dropped. `gc_delay` can shorten that time.
@@ -252,6 +264,16 @@ impl ImageVolumes {
     }
 }
 
+/// Moves a folder's directories towards the trash, and lets the rest expire. A label ends with its task's name.
+fn discard(work_dir: &Path, path: &Path, order: &KeepVolumes) -> io::Result<()> {
+    let (folder, task) = (VolumeFolder(path.to_owned()), order.label.rsplit(' ').next());
+    for (mount_point, directory) in folder.directories()? {
+        let name = format!("image-{}-{mount_point}", task.unwrap_or_default());
+        removed_volumes::take(work_dir, &order.role, &name, &directory)?;
+    }
+    folder.set_owner(None)
+}
+
 /// A folder whose owner can't be read has to last too.
 fn expires(path: &Path) -> bool {
     matches!(VolumeFolder(path.to_owned()).owner(), Ok(None))
@@ -279,14 +301,19 @@ mod tests {
         let name = Name { agent, framework, role: Some("shop"), is_confined: true, label: "db" };
         let (path, container) = (name.path(work_dir), ContainerId::parse("first").unwrap());
         VolumeFolder(path.clone()).take(&container).unwrap();
-        let order = |keep| KeepVolumes { label: "db".to_owned(), role: "shop".to_owned(), keep };
+        let order = |keep| KeepVolumes {
+            label: "db".to_owned(),
+            role: "shop".to_owned(),
+            keep,
+            discard: false,
+        };
         let is_idle =
             |volumes: &ImageVolumes| lock(&volumes.folders).idle_since.contains_key(&path);
 
         let volumes = ImageVolumes::default();
         volumes.recover(work_dir, |_| true);
         volumes.obey(work_dir, agent, framework, &order(true)).unwrap();
-        volumes.release(&container);
+        volumes.release(work_dir, &container);
         assert!(!is_idle(&volumes));
 
         let volumes = ImageVolumes::default();

@@ -1,7 +1,8 @@
-//! Marathon's persistent volumes on their way into the cluster's trash.
+//! Data outside named volumes on its way into the cluster's trash.
 //!
-//! Removing an app destroys them, and a user seldom means that. Other frameworks ask for nothing else with `DESTROY`,
-//! so their data is deleted. A volume waits here as `volumes/.removed/ID#ROLE#NAME`. All functions block.
+//! Removing an app gives up its persistent volumes and its image's, and a user seldom means that. Other frameworks ask
+//! for nothing else with `DESTROY`, so their data is deleted. A directory waits here as
+//! `volumes/.removed/ID#ROLE#NAME`. All functions block.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -26,21 +27,36 @@ pub struct RemovedVolume {
     pub path: PathBuf,
 }
 
-/// Takes the `directory` of a destroyed volume if the trash is for it, and can get it by a rename.
-pub(super) fn take(work_dir: &Path, volume: &Resource, directory: &Path) -> io::Result<bool> {
-    let Some((role, name)) = name_of(volume) else { return Ok(false) };
+/// Takes the `directory` of a destroyed persistent volume, if Marathon has named that `APP#PATH#INSTANCE`.
+pub(super) fn take_persistent(
+    work_dir: &Path,
+    volume: &Resource,
+    directory: &Path,
+) -> io::Result<bool> {
+    let parts = Vec::from_iter(volume.persistence_id().unwrap_or_default().split('#'));
+    match (&parts[..], volume.reserved_role()) {
+        ([app, path, _], Some(role)) if directory.starts_with(work_dir.join("volumes")) => {
+            take(work_dir, role.as_str(), &format!("persistent-{app}-{path}"), directory)
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Takes a `directory` that has files, if a rename can get it into the trash.
+///
+/// # Errors
+/// What the system said.
+pub fn take(work_dir: &Path, role: &str, name: &str, directory: &Path) -> io::Result<bool> {
     let device = |path: &Path| fs::metadata(path).map(|found| found.dev());
     let of_trash = device(&work_dir.join(work_dir::VOLUMES)).or_else(|_| device(work_dir))?;
     let is_empty = fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none());
-    if is_empty
-        || !directory.starts_with(work_dir.join("volumes"))
-        || device(directory)? != of_trash
-    {
+    if is_empty || device(directory)? != of_trash {
         return Ok(false);
     }
     let (folder, id) = (work_dir.join(FOLDER), uuid::Uuid::new_v4().simple());
     private::make_folder(&folder)?;
-    let place = folder.join(format!("{id}#{role}#{name}"));
+    let role = plain(role.split('/').next().unwrap_or_default());
+    let place = folder.join(format!("{id}#{role}#{}", plain(name)));
     meros_images::owner::act(|| fs::rename(directory, &place)).map(|()| true)
 }
 
@@ -54,15 +70,8 @@ pub fn waiting(work_dir: &Path) -> Vec<RemovedVolume> {
     fs::read_dir(work_dir.join(FOLDER)).into_iter().flatten().flatten().filter_map(read).collect()
 }
 
-/// Marathon names a volume `APP#PATH#INSTANCE`.
-fn name_of(volume: &Resource) -> Option<(String, String)> {
-    let [app, path, _] = Vec::from_iter(volume.persistence_id()?.split('#'))[..] else {
-        return None;
-    };
-    let plain = |text: &str| {
-        let letters = text.chars().take(NAME_CHARS_MAX);
-        String::from_iter(letters.map(|it| if it.is_ascii_alphanumeric() { it } else { '-' }))
-    };
-    let role = volume.reserved_role()?.top_level();
-    Some((plain(role.as_str()), plain(&format!("persistent-{app}-{path}"))))
+fn plain(text: &str) -> String {
+    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    words.join("-").chars().take(NAME_CHARS_MAX).collect()
 }

@@ -115,7 +115,7 @@ fn is_older(directory: &Path, mark: &Mark) -> bool {
 /// What the system said; the data may still be where it was.
 pub fn destroy(work_dir: &Path, volume: &Resource) -> io::Result<()> {
     let directory = directory(work_dir, volume);
-    if !directory.exists() || removed_volumes::take(work_dir, volume, &directory)? {
+    if !directory.exists() || removed_volumes::take_persistent(work_dir, volume, &directory)? {
         return Ok(());
     }
     // On the same file system, so that moving is just renaming.

@@ -32,7 +32,7 @@ mod leader;
 mod moves;
 mod own_use;
 mod owners;
-mod persistent;
+mod removed;
 mod reports;
 mod state;
 mod stored;

@@ -31,7 +31,7 @@ pub struct Volumes {
     pub(super) writers: super::writers::Writers,
     /// A volume has lost its last container.
     pub(super) unused: Notify,
-    /// A persistent volume was destroyed.
+    /// A persistent volume or an image's was given up.
     pub(super) destroyed: Notify,
     slots: Mutex<HashMap<Name, Arc<tokio::sync::Mutex<Slot>>>>,
 }

@@ -270,7 +270,7 @@ impl Marathon {
         self.stop_watching_health(&instance);
         self.retire_checks(now, id.app(), out);
         self.release_volumes(now, &instance, out);
-        self.keep_orders.release(&instance);
+        self.keep_orders.discard(&instance);
         out.persist(Record::InstanceGone(instance));
     }
 }

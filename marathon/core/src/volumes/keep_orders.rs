@@ -20,12 +20,17 @@ pub(crate) struct KeepOrders(BTreeMap<AgentId, BTreeMap<String, KeepVolumes>>);
 impl KeepOrders {
     /// Has the files of a tied instance kept.
     pub(crate) fn keep(&mut self, instance: &Instance) {
-        self.add(instance, true);
+        self.add(instance, &KeepVolumes { keep: true, ..KeepVolumes::default() });
     }
 
     /// Lets the files of an instance expire that was tied until now.
     pub(crate) fn release(&mut self, instance: &Instance) {
-        self.add(instance, false);
+        self.add(instance, &KeepVolumes::default());
+    }
+
+    /// Sends the files of a tied instance that is gone to the trash.
+    pub(crate) fn discard(&mut self, instance: &Instance) {
+        self.add(instance, &KeepVolumes { discard: true, ..KeepVolumes::default() });
     }
 
     pub(crate) fn send(&mut self, agents: &AgentFeed, out: &mut Out) {
@@ -44,7 +49,7 @@ impl KeepOrders {
         });
     }
 
-    fn add(&mut self, instance: &Instance, keep: bool) {
+    fn add(&mut self, instance: &Instance, order: &KeepVolumes) {
         let Some(host) = instance.state_host.as_ref().filter(|_| instance.image_home.is_some())
         else {
             return;
@@ -52,7 +57,7 @@ impl KeepOrders {
         let orders = self.0.entry(host.id.clone()).or_default();
         for label in instance.image_volume_labels() {
             let role = instance.spec.role.clone();
-            orders.insert(label.clone(), KeepVolumes { label, role, keep });
+            orders.insert(label.clone(), KeepVolumes { label, role, ..*order });
         }
     }
 }

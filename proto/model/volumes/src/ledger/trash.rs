@@ -67,7 +67,7 @@ pub enum Cause {
     Replaced,
     /// A move or a restore was writing it, and hasn't ended as far as the masters know.
     Unfinished,
-    /// Its agent had it in the trash, and the masters had no entry: they had lost it, or it was a persistent volume.
+    /// Its agent had it in the trash, and the masters had no entry: they had lost it, or it was no named volume.
     Found,
 }
 

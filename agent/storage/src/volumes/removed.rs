@@ -1,4 +1,4 @@
-//! Puts Marathon's destroyed persistent volumes into the trash.
+//! Puts data into the trash that was no named volume: Marathon's persistent volumes, and those of images.
 //!
 //! Each becomes a retired copy of a volume that never existed. The masters give every such copy an entry.
 
@@ -18,7 +18,7 @@ use super::state::Volumes;
 const REPORT_PAUSE: Duration = Duration::from_secs(2);
 
 impl Volumes {
-    /// Call it after a persistent volume was destroyed.
+    /// Call it after such a volume was given up.
     pub fn note_destroyed(&self) {
         self.destroyed.notify_one();
     }
@@ -48,7 +48,7 @@ impl Volumes {
         let is_namespace = self.limits.knows_namespace(&removed.role);
         let namespace = if is_namespace { removed.role.clone() } else { "default".to_owned() };
         let name = self.folder.run(move |folder| retire(folder, namespace, removed)).await?;
-        info!(namespace = name.0, name = name.1, "a persistent volume is in the trash");
+        info!(namespace = name.0, name = name.1, "a removed volume is in the trash");
         Ok(name)
     }
 }
