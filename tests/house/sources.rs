@@ -99,11 +99,12 @@ fn no_source_file_is_too_long() {
 fn no_code_looks_for_a_sentence() {
     const SEARCHES: [&str; 6] =
         ["contains(", "starts_with(", "ends_with(", "strip_prefix(", "split_once(", ".find("];
-    const EXEMPT: [&str; 13] = [
+    const EXEMPT: [&str; 14] = [
         // They read what other programs and libraries print.
         "agent/containers/src/containerizer/launcher_events.rs",
         "agent/containers/src/task_commands/exec.rs",
         "agent/images/src/credentials/helper.rs",
+        "master/gateway/src/acme/lego.rs",
         "plugins/docker/",
         "plugins/restic/",
         "src/cli/shared/src/json_text.rs",
@@ -138,7 +139,7 @@ fn no_code_looks_for_a_sentence() {
 /// New features are components with private fields.
 #[test]
 fn marathon_gains_no_methods() {
-    const METHODS_MAX: usize = 426;
+    const METHODS_MAX: usize = 425;
     let mut count = 0;
     for source in rust_files("marathon/core/src").iter().map(|file| text(file)) {
         for block in source.split("\nimpl Marathon {").skip(1) {

@@ -298,8 +298,8 @@ mod tests {
         let too_new = Hello { protocol_min: 8, protocol_max: 9, ..Hello::ours("a-1") };
         let version_1 = Hello { protocol_min: 1, protocol_max: 1, ..Hello::ours("") };
         for (hello, why) in [
-            (too_new, "speaks protocols 8 to 9, this agent 2 to 2"),
-            (version_1, "speaks protocols 1 to 1, this agent 2 to 2"),
+            (too_new, "speaks protocols 8 to 9, this agent 2 to 3"),
+            (version_1, "speaks protocols 1 to 1, this agent 2 to 3"),
             (Hello::ours("b"), "is that of \"b\", this agent is \"a-1\""),
         ] {
             let dir = tempfile::tempdir().expect("a temporary directory");

@@ -51,56 +51,53 @@ struct Claim {
     is_shared: bool,
 }
 
-impl Marathon {
-    /// Refuses a draft that gives an app an address of another one. Undoing a deployment is always possible.
-    pub(super) fn validate_addresses(&self, draft: &Draft) -> Result<(), ChangeError> {
-        let sent = draft.sent.iter().filter(|_| draft.undoes.is_none());
-        let mut added = Vec::new();
-        for spec in sent.filter_map(|id| draft.root.apps.get(id)) {
-            let had = self.root.apps.get(&spec.id).map(|old| claims(old)).unwrap_or_default();
-            let is_new = |claim: &Claim| had.iter().all(|old| old.address != claim.address);
-            added.extend(claims(spec).into_iter().filter(is_new).map(|claim| (spec, claim)));
-        }
-        if added.is_empty() {
-            return Ok(());
-        }
-        for other in draft.root.apps.values() {
-            for held in claims(other) {
-                let mut rivals = added.iter().filter(|(_, claim)| claim.conflicts_with(&held));
-                if let Some((spec, claim)) = rivals.find(|(spec, _)| !may_overlap(spec, other)) {
-                    let why = self.explain_conflict((spec, &claim.address), (other, &held.address));
-                    return Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
-                }
+/// Refuses a draft that gives an app an address of another one. Undoing a deployment is always possible.
+pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeError> {
+    let sent = draft.sent.iter().filter(|_| draft.undoes.is_none());
+    let mut added = Vec::new();
+    for spec in sent.filter_map(|id| draft.root.apps.get(id)) {
+        let had = marathon.root.apps.get(&spec.id).map(|old| claims(old)).unwrap_or_default();
+        let is_new = |claim: &Claim| had.iter().all(|old| old.address != claim.address);
+        added.extend(claims(spec).into_iter().filter(is_new).map(|claim| (spec, claim)));
+    }
+    if added.is_empty() {
+        return Ok(());
+    }
+    for other in draft.root.apps.values() {
+        for held in claims(other) {
+            let mut rivals = added.iter().filter(|(_, claim)| claim.conflicts_with(&held));
+            if let Some((spec, claim)) = rivals.find(|(spec, _)| !may_overlap(spec, other)) {
+                let why =
+                    explain_conflict(marathon, (spec, &claim.address), (other, &held.address));
+                return Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// An app of a namespace doesn't learn the ids of other namespaces.
-    fn explain_conflict(
-        &self,
-        (spec, wanted): (&RunSpec, &Address),
-        (other, held): (&RunSpec, &Address),
-    ) -> String {
-        let namespace = self.namespace_of(spec);
-        let owner = match namespace == DEFAULT_NAMESPACE || namespace == self.namespace_of(other) {
-            true => other.id.to_string(),
-            false => "an app of another namespace".to_owned(),
-        };
-        let remedy = match held {
-            Address::Site { .. } => {
-                ". Choose another domain or path, or remove it there first".into()
-            }
-            Address::Published { is_local, .. } if wanted != held => {
-                let place = if *is_local { "127.0.0.1" } else { "all addresses" };
-                format!(" on {place}. Publish another port")
-            }
-            Address::Published { .. } | Address::Virtual { .. } => {
-                format!(". Choose another one, or give both the label {WEIGHT} to share it")
-            }
-        };
-        format!("{wanted} of {} is taken: {owner} has it{remedy}", spec.id)
-    }
+/// An app of a namespace doesn't learn the ids of other namespaces.
+fn explain_conflict(
+    marathon: &Marathon,
+    (spec, wanted): (&RunSpec, &Address),
+    (other, held): (&RunSpec, &Address),
+) -> String {
+    let namespace = marathon.namespace_of(spec);
+    let owner = match namespace == DEFAULT_NAMESPACE || namespace == marathon.namespace_of(other) {
+        true => other.id.to_string(),
+        false => "an app of another namespace".to_owned(),
+    };
+    let remedy = match held {
+        Address::Site { .. } => ". Choose another domain or path, or remove it there first".into(),
+        Address::Published { is_local, .. } if wanted != held => {
+            let place = if *is_local { "127.0.0.1" } else { "all addresses" };
+            format!(" on {place}. Publish another port")
+        }
+        Address::Published { .. } | Address::Virtual { .. } => {
+            format!(". Choose another one, or give both the label {WEIGHT} to share it")
+        }
+    };
+    format!("{wanted} of {} is taken: {owner} has it{remedy}", spec.id)
 }
 
 fn may_overlap(spec: &RunSpec, other: &RunSpec) -> bool {

@@ -327,7 +327,7 @@ impl Marathon {
         self.validate_volumes(&draft)?;
         // A forced preview is of a change that follows the removal of other apps.
         if !(draft.dry_run && force) {
-            self.validate_addresses(&draft)?;
+            addresses::validate(self, &draft)?;
         }
 
         let id = DeploymentId::new(

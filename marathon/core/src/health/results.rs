@@ -18,6 +18,7 @@ use super::probing::{ProbeKind, nth};
 use super::record::HealthRecord;
 use crate::events::EventKind;
 use crate::instances::{Condition, Instance, InstanceId, Task};
+use crate::reconciler::listening;
 use crate::records::Record;
 use crate::state::{Marathon, Out};
 
@@ -25,7 +26,7 @@ impl Marathon {
     /// A probe was answered.
     pub(crate) fn probed(&mut self, now: Now, id: ProbeId, outcome: ProbeOutcome, out: &mut Out) {
         if let Some(asked) = self.probes.answered(id, ProbeKind::Port) {
-            self.port_probed(&asked, &outcome);
+            listening::port_probed(self, &asked, &outcome);
             return;
         }
         let Some(asked) = self.probes.answered(id, ProbeKind::Health) else { return };

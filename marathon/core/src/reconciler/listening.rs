@@ -109,133 +109,136 @@ impl PortWatch {
     }
 }
 
-impl Marathon {
-    /// Probes the ports of an open update, and tells its watch how many new instances may count.
-    pub(super) fn watch_ports(&mut self, now: Now, target: &Arc<RunSpec>, out: &mut Out) {
-        let known = self.reconciler.open_watch(&target.id).and_then(|watch| watch.ports.take());
-        let awaited = self.ports_to_await(target);
-        if awaited.is_empty() {
-            return;
-        }
-        let mut ports = known.unwrap_or_default();
-        if ports.baseline == Baseline::Unasked {
-            ports.baseline = self.probe_stable(target, out);
-        }
-        let silent = self.review_new(now, target, &mut ports);
-        if silent.is_empty() {
-            ports.next_probe = None;
-        } else if ports.next_probe.is_none_or(|due| due <= now.mono) {
-            ports.next_probe = Some(now.mono + PROBE_PAUSE);
-            for instance in &silent {
-                self.probe_ports(instance, &awaited, out);
-            }
-        }
-        self.reconciler.watch(&target.id, 0).ports = Some(ports);
+/// Probes the ports of an open update, and tells its watch how many new instances may count.
+pub(super) fn watch_ports(marathon: &mut Marathon, now: Now, target: &Arc<RunSpec>, out: &mut Out) {
+    let known = marathon.reconciler.open_watch(&target.id).and_then(|watch| watch.ports.take());
+    let awaited = ports_to_await(marathon, target);
+    if awaited.is_empty() {
+        return;
     }
-
-    /// A probe of a port was answered.
-    pub(crate) fn port_probed(&mut self, asked: &ProbeKey, outcome: &ProbeOutcome) {
-        let app = asked.instance.app();
-        let watch = self.reconciler.open_watch(app);
-        let Some(ports) = watch.and_then(|watch| watch.ports.as_mut()) else { return };
-        let listens = *outcome == ProbeOutcome::Healthy;
-        if listens {
-            ports.listening.insert(asked.instance.clone(), asked.incarnation);
+    let mut ports = known.unwrap_or_default();
+    if ports.baseline == Baseline::Unasked {
+        ports.baseline = probe_stable(marathon, target, out);
+    }
+    let silent = review_new(marathon, now, target, &mut ports);
+    if silent.is_empty() {
+        ports.next_probe = None;
+    } else if ports.next_probe.is_none_or(|due| due <= now.mono) {
+        ports.next_probe = Some(now.mono + PROBE_PAUSE);
+        for instance in &silent {
+            probe_ports(marathon, instance, &awaited, out);
         }
-        if let Baseline::Asked(open) = &mut ports.baseline
-            && open.remove(asked)
-            && (listens || open.is_empty())
+    }
+    marathon.reconciler.watch(&target.id, 0).ports = Some(ports);
+}
+
+/// A probe of a port was answered.
+pub(crate) fn port_probed(marathon: &mut Marathon, asked: &ProbeKey, outcome: &ProbeOutcome) {
+    let app = asked.instance.app();
+    let watch = marathon.reconciler.open_watch(app);
+    let Some(ports) = watch.and_then(|watch| watch.ports.as_mut()) else { return };
+    let listens = *outcome == ProbeOutcome::Healthy;
+    if listens {
+        ports.listening.insert(asked.instance.clone(), asked.incarnation);
+    }
+    if let Baseline::Asked(open) = &mut ports.baseline
+        && open.remove(asked)
+        && (listens || open.is_empty())
+    {
+        ports.baseline = if listens { Baseline::Listens } else { Baseline::Silent };
+    } else if !listens {
+        return;
+    }
+    marathon.mark(app);
+}
+
+/// None, unless the update replaces a stable revision of an app that has no checks.
+fn ports_to_await(marathon: &Marathon, target: &RunSpec) -> Vec<u32> {
+    // A new leader doesn't know the cluster's version at once.
+    let is_on = !marathon.objects.is_known()
+        || marathon.objects.table().cluster_version().allows(Gate::LISTENING_UPDATES);
+    let applies = is_on
+        && target.health_checks.is_empty()
+        && target.readiness_checks.is_empty()
+        // Its members may listen only once they have found each other.
+        && target.ordered.is_none()
+        && !marathon.reconciler.of(&target.id).needs_no_proof(target);
+    if applies { target.awaited_ports() } else { Vec::new() }
+}
+
+fn probe_stable(marathon: &mut Marathon, target: &Arc<RunSpec>, out: &mut Out) -> Baseline {
+    let stable = Arc::clone(marathon.stable_of(target));
+    let serving = marathon.instances.of(&target.id).filter(|instance| {
+        instance.counts()
+            && instance.spec.revision() == stable.revision()
+            && instance.condition() == Condition::Running
+    });
+    let (awaited, mut open) = (stable.awaited_ports(), BTreeSet::new());
+    for instance in Vec::from_iter(serving.take(PROBED_MAX).cloned()) {
+        open.extend(probe_ports(marathon, &instance, &awaited, out));
+    }
+    if open.is_empty() { Baseline::Silent } else { Baseline::Asked(open) }
+}
+
+/// Counts the new instances that are confirmed, and looks for a failure. Returns those that have yet to listen.
+fn review_new(
+    marathon: &Marathon,
+    now: Now,
+    target: &RunSpec,
+    ports: &mut PortWatch,
+) -> Vec<Arc<Instance>> {
+    let policy = marathon.reconciler.of(&target.id).policy(target);
+    // Marathon keeps trying to launch a task, and a corrected change replaces such an update anyway.
+    let last_failure = marathon.failures.get(&target.id);
+    let fails_to_launch = last_failure.is_some_and(|last| NOT_LAUNCHED.begins(&last.message));
+    let is_new = |instance: &&Arc<Instance>| instance.spec.version >= target.revision();
+    let mut silent = Vec::new();
+    ports.confirmed = 0;
+    for instance in marathon.instances.of(&target.id).filter(is_new).filter(|it| it.counts()) {
+        let (is_up, is_confirmed) = (health::is_up(instance), ports.is_confirmed(instance));
+        let is_silent = is_up && !is_confirmed;
+        ports.confirmed += usize::from(is_up && is_confirmed);
+        silent.extend(is_silent.then(|| Arc::clone(instance)));
+        if instance.task.is_none() {
+            continue;
+        }
+        let (crashes, silence) = ports.note(now.mono, instance, is_silent);
+        if crashes >= CRASHES_MAX && policy.is_none() && !fails_to_launch {
+            ports.failure = Some(format!("a new instance has failed {crashes} times"));
+        } else if silence >= LISTEN_LIMIT
+            && policy.is_none_or(|policy| policy.progress_deadline.is_none())
         {
-            ports.baseline = if listens { Baseline::Listens } else { Baseline::Silent };
-        } else if !listens {
-            return;
+            let limit = spans::text(LISTEN_LIMIT);
+            ports.failure = Some(format!("a new instance has not listened within {limit}"));
         }
-        self.mark(app);
     }
+    silent
+}
 
-    /// None, unless the update replaces a stable revision of an app that has no checks.
-    fn ports_to_await(&self, target: &RunSpec) -> Vec<u32> {
-        // A new leader doesn't know the cluster's version at once.
-        let is_on = !self.objects.is_known()
-            || self.objects.table().cluster_version().allows(Gate::LISTENING_UPDATES);
-        let applies = is_on
-            && target.health_checks.is_empty()
-            && target.readiness_checks.is_empty()
-            // Its members may listen only once they have found each other.
-            && target.ordered.is_none()
-            && !self.reconciler.of(&target.id).needs_no_proof(target);
-        if applies { target.awaited_ports() } else { Vec::new() }
-    }
-
-    fn probe_stable(&mut self, target: &Arc<RunSpec>, out: &mut Out) -> Baseline {
-        let stable = Arc::clone(self.stable_of(target));
-        let serving = self.instances.of(&target.id).filter(|instance| {
-            instance.counts()
-                && instance.spec.revision() == stable.revision()
-                && instance.condition() == Condition::Running
-        });
-        let (awaited, mut open) = (stable.awaited_ports(), BTreeSet::new());
-        for instance in Vec::from_iter(serving.take(PROBED_MAX).cloned()) {
-            open.extend(self.probe_ports(&instance, &awaited, out));
+/// Returns the probes that are under way afterwards.
+fn probe_ports(
+    marathon: &mut Marathon,
+    instance: &Instance,
+    awaited: &[u32],
+    out: &mut Out,
+) -> Vec<ProbeKey> {
+    let (Some(task), mut all) = (&instance.task, Vec::new()) else { return Vec::new() };
+    for &at in awaited {
+        let Ok((host, port)) = ports::address_of_nth(&instance.spec, task, at as usize) else {
+            continue;
+        };
+        let asked = ProbeKey {
+            instance: instance.id.clone(),
+            incarnation: instance.incarnation,
+            at,
+            what: ProbeKind::Port,
+        };
+        if marathon.probes.under_way(&asked) == 0 {
+            let id = marathon.probes.ask(asked.clone());
+            let target = ProbeTarget::Listener { host: host.to_owned(), port };
+            out.effect(Effect::Probe(Probe { id, target, timeout: PROBE_TIMEOUT }));
         }
-        if open.is_empty() { Baseline::Silent } else { Baseline::Asked(open) }
+        all.push(asked);
     }
-
-    /// Counts the new instances that are confirmed, and looks for a failure. Returns those that have yet to listen.
-    fn review_new(&self, now: Now, target: &RunSpec, ports: &mut PortWatch) -> Vec<Arc<Instance>> {
-        let policy = self.reconciler.of(&target.id).policy(target);
-        // Marathon keeps trying to launch a task, and a corrected change replaces such an update anyway.
-        let last_failure = self.failures.get(&target.id);
-        let fails_to_launch = last_failure.is_some_and(|last| NOT_LAUNCHED.begins(&last.message));
-        let is_new = |instance: &&Arc<Instance>| instance.spec.version >= target.revision();
-        let mut silent = Vec::new();
-        ports.confirmed = 0;
-        for instance in self.instances.of(&target.id).filter(is_new).filter(|it| it.counts()) {
-            let (is_up, is_confirmed) = (health::is_up(instance), ports.is_confirmed(instance));
-            let is_silent = is_up && !is_confirmed;
-            ports.confirmed += usize::from(is_up && is_confirmed);
-            silent.extend(is_silent.then(|| Arc::clone(instance)));
-            if instance.task.is_none() {
-                continue;
-            }
-            let (crashes, silence) = ports.note(now.mono, instance, is_silent);
-            if crashes >= CRASHES_MAX && policy.is_none() && !fails_to_launch {
-                ports.failure = Some(format!("a new instance has failed {crashes} times"));
-            } else if silence >= LISTEN_LIMIT
-                && policy.is_none_or(|policy| policy.progress_deadline.is_none())
-            {
-                let limit = spans::text(LISTEN_LIMIT);
-                ports.failure = Some(format!("a new instance has not listened within {limit}"));
-            }
-        }
-        silent
-    }
-
-    /// Returns the probes that are under way afterwards.
-    fn probe_ports(
-        &mut self,
-        instance: &Instance,
-        awaited: &[u32],
-        out: &mut Out,
-    ) -> Vec<ProbeKey> {
-        let (Some(task), mut all) = (&instance.task, Vec::new()) else { return Vec::new() };
-        for &at in awaited {
-            let Ok((host, port)) = ports::address_of_nth(&instance.spec, task, at as usize) else {
-                continue;
-            };
-            let asked = ProbeKey {
-                instance: instance.id.clone(),
-                incarnation: instance.incarnation,
-                at,
-                what: ProbeKind::Port,
-            };
-            if self.probes.under_way(&asked) == 0 {
-                let id = self.probes.ask(asked.clone());
-                let target = ProbeTarget::Listener { host: host.to_owned(), port };
-                out.effect(Effect::Probe(Probe { id, target, timeout: PROBE_TIMEOUT }));
-            }
-            all.push(asked);
-        }
-        all
-    }
+    all
 }

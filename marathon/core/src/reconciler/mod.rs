@@ -32,7 +32,7 @@ mod fetches;
 mod global;
 pub mod history;
 mod keep;
-mod listening;
+pub(crate) mod listening;
 mod ordered;
 mod pulls_ahead;
 mod replace;
@@ -92,7 +92,7 @@ impl Marathon {
         }
         let outcome = match self.reconciler.of(&target.id).replaces(target) {
             true => {
-                self.watch_ports(now, target, out);
+                listening::watch_ports(self, now, target, out);
                 self.replace(now, target, out)
             }
             false => self.keep(now, target, out),

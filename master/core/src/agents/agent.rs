@@ -160,6 +160,15 @@ impl Agents {
         Some(&mut self.all.get_mut(index)?.pings)
     }
 
+    /// Sets those parts of the pings that views show.
+    pub(crate) fn set_missed_pings(&mut self, index: AgentIx, missed: u32, is_cut_off: bool) {
+        let Some(agent) = self.all.get_mut(index) else { return };
+        if (agent.pings.missed > 0, agent.pings.is_cut_off) != (missed > 0, is_cut_off) {
+            agent.view = None;
+        }
+        (agent.pings.missed, agent.pings.is_cut_off) = (missed, is_cut_off);
+    }
+
     /// Iterates in the order of registration.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (AgentIx, &Agent)> {
         self.all.iter()

@@ -59,10 +59,8 @@ impl Master {
     /// Sends the next ping, and detects that too many were missed.
     pub(crate) fn ping(&mut self, now: Now, index: AgentIx, out: &mut Out) {
         let Some(pings) = self.agents.pings_mut(index) else { return };
-        if pings.unanswered {
-            pings.missed += 1;
-        }
-        let missed = pings.missed;
+        let (missed, is_cut_off) = (pings.missed + u32::from(pings.unanswered), pings.is_cut_off);
+        self.agents.set_missed_pings(index, missed, is_cut_off);
         if missed == self.config.ping_timeouts {
             self.schedule_unreachable(now, SilentAgent::Registered(index), out);
         }
@@ -89,10 +87,10 @@ impl Master {
     /// Begins to count missed pings anew. An answer since the probe prevails.
     pub(crate) fn excuse_missed_pings(&mut self, now: Now, agent: &AgentId, out: &mut Out) {
         let Some(index) = self.agents.by_id.get(agent).copied() else { return };
-        let Some(pings) = self.agents.pings_mut(index).filter(|pings| pings.missed > 0) else {
+        if self.agents.get(index).is_none_or(|known| known.pings.missed == 0) {
             return;
-        };
-        (pings.missed, pings.is_cut_off) = (0, true);
+        }
+        self.agents.set_missed_pings(index, 0, true);
         self.cancel_unreachable(index);
         self.suspect(now, agent, out);
     }
@@ -122,11 +120,11 @@ impl Master {
         {
             (agent.duplicate, agent.pings.challenge) = (Some(challenge.rival), None);
         }
+        self.agents.set_missed_pings(index, 0, false);
         if let Some(pings) = self.agents.pings_mut(index) {
-            pings.missed = 0;
             pings.unanswered = sequence < pings.sequence;
             pings.confirmed = true;
-            (pings.is_suspect, pings.is_cut_off) = (false, false);
+            pings.is_suspect = false;
         }
         if let Some(id) = suspect {
             self.agents.dead_hosts.remove(&id);
