@@ -47,9 +47,11 @@ class BusyBackups(Hosts):
             self.start_database("bank")
             self.sql("bank", TABLES)
             if BALLAST_MB:
-                self.sql("bank", f"create unlogged table ballast as select repeat(md5(id::text), 56) from generate_series(1, {BALLAST_MB * 512}) as id")
-            (self.lan.folder / "transfers.sql").write_text(TRANSFERS)
-            one.start("load", f"sh -c 'while cat {self.lan.folder}/transfers.sql; do :; done | {MEROS} exec -i bank -- psql -q -U postgres'")
+                rows = f"select repeat(md5(id::text), 56) from generate_series(1, {BALLAST_MB * 512}) as id"
+                self.sql("bank", f"create unlogged table ballast as {rows}")
+            script = self.lan.folder / "transfers.sql"
+            script.write_text(TRANSFERS)
+            one.start("load", f"sh -c 'while cat {script}; do :; done | {MEROS} exec -i bank -- psql -q -U postgres'")
             meros(one, "backup create nightly --to vault --volume bank")
             transfers = 0
             for _ in range(ROUNDS):

@@ -458,7 +458,8 @@ class Deploy(WithMember):
                 "migrate": {"build": "image", "command": migration},
                 "web": {"build": "image", "command": "sleep 999", "volumes": ["./app:/app"], **common},
             }
-            services["web"]["depends_on"] = {"db": {"condition": "service_started"}, "migrate": {"condition": "service_completed_successfully"}}
+            conditions = {"db": "service_started", "migrate": "service_completed_successfully"}
+            services["web"]["depends_on"] = {name: {"condition": condition} for name, condition in conditions.items()}
             files = {"compose.yaml": json.dumps({"services": services, "secrets": {"key": {"file": "key"}}}), "key": word, "app/word": word}
             for name, text in (files | {"image/Dockerfile": f"FROM {CLIENT}:5000/busybox\nCOPY word /", "image/word": word}).items():
                 self.write(f"live/{name}", text)
