@@ -100,7 +100,7 @@ impl Performer {
             }
             Effect::Forget(container) => {
                 self.preparations.release(&container);
-                if self.settings.image_volumes.release(&self.host.work_dir, &container) {
+                if self.settings.image_volumes.release(&container) {
                     self.cluster_volumes.note_destroyed();
                 }
                 self.settings.networks.iter().for_each(|it| it.release(&container));

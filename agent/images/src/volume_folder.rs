@@ -4,6 +4,7 @@
 //! holder          the container that had it last
 //! paths           the paths of that container's volumes, one in each line
 //! owner           set while a framework wants the folder to last: its id and the label of its tasks, as JSON
+//! trash-as        set once it no longer has to last: the role and the label under which its volumes go to the trash
 //! DIGEST/data     the files at the path with this digest, in the built-in runtime
 //! DIGEST.docker   the name of the daemon's volume for that path
 //! image-DIGEST    what containers of the image with this id have changed in it, with the label MEROS_KEEP_FILES
@@ -24,6 +25,7 @@ use crate::{Digest, Image, Seed};
 const HOLDER: &str = "holder";
 const PATHS: &str = "paths";
 const OWNER: &str = "owner";
+const TRASH_AS: &str = "trash-as";
 const DOCKER: &str = "docker";
 /// How many of an image's volumes are kept. Each begins as a copy.
 pub const KEPT_VOLUMES_MAX: usize = 32;
@@ -80,6 +82,17 @@ impl VolumeFolder {
             Some(owner) => replace(&self.0.join(OWNER), owner.as_bytes(), 0o600),
             None => fs::remove_file(self.0.join(OWNER)),
         }
+    }
+
+    /// Records that its volumes go to the trash when it expires.
+    pub fn set_trash_name(&self, role: &str, label: &str) -> io::Result<()> {
+        replace(&self.0.join(TRASH_AS), format!("{role}\n{label}").as_bytes(), 0o600)
+    }
+
+    /// That role and label. `None`: it never had to last.
+    pub fn trash_name(&self) -> Option<(String, String)> {
+        let text = fs::read_to_string(self.0.join(TRASH_AS)).ok()?;
+        text.split_once('\n').map(|(role, label)| (role.to_owned(), label.to_owned()))
     }
 
     /// The directory for `path`. A new one has the image's files, or else belongs to `user`.
@@ -175,5 +188,6 @@ mod tests {
         let folder = VolumeFolder(sample);
         assert_eq!(folder.paths().unwrap(), ["/data"]);
         assert_eq!(folder.owner().unwrap().unwrap(), r#"["marathon","instance 1 db"]"#);
+        assert_eq!(folder.trash_name().unwrap(), ("shop".to_owned(), "instance 1 db".to_owned()));
     }
 }

@@ -12,6 +12,7 @@
 //! Invariant: a folder has at most one container, and is deleted only after it has had none and no owner for a while in
 //! this life of the agent. So the time in which a host is off doesn't count.
 
+use std::collections::HashSet;
 use std::collections::hash_map::{Entry, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -57,8 +58,8 @@ struct Folders {
     idle_since: HashMap<PathBuf, Instant>,
     /// The folder of each owner.
     owned: HashMap<String, PathBuf>,
-    /// Those that go to the trash when their container has ended. Until then they keep their owner on the disk.
-    discarded: HashMap<PathBuf, KeepVolumes>,
+    /// Those that go to the trash as soon as their container has ended, instead of when they expire.
+    discarded: HashSet<PathBuf>,
 }
 
 /// What the name of a folder is made of. A new id of the agent makes it another, since the task may have run elsewhere.
@@ -149,15 +150,17 @@ impl ImageVolumes {
             }
             (Some(path), false) => {
                 folders.owned.remove(&owner);
-                let is_held = folders.holders.contains_key(&path);
-                match order.discard {
-                    true if is_held => drop(folders.discarded.insert(path.clone(), order.clone())),
-                    true => discard(work_dir, &path, order)?,
-                    false => VolumeFolder(path.clone()).set_owner(None)?,
+                let folder = VolumeFolder(path.clone());
+                folder.set_trash_name(&order.role, &order.label)?;
+                folder.set_owner(None)?;
+                if folders.holders.contains_key(&path) {
+                    folders.discarded.extend(order.discard.then_some(path));
+                    return Ok(());
                 }
-                if !is_held {
-                    folders.idle_since.insert(path, Instant::now());
-                    self.released.notify_one();
+                folders.idle_since.insert(path, Instant::now());
+                self.released.notify_one();
+                if order.discard {
+                    discard(&folder)?;
                 }
             }
             (Some(_), true) | (None, false) => {}
@@ -198,19 +201,19 @@ impl ImageVolumes {
     }
 
     /// A container's end is on record. Returns whether its files were discarded.
-    pub fn release(&self, work_dir: &Path, container: &ContainerId) -> bool {
+    pub fn release(&self, container: &ContainerId) -> bool {
         let mut folders = lock(&self.folders);
         let Some(path) = folders.held.remove(container) else { return false };
         folders.holders.remove(&path);
-        let order = folders.discarded.remove(&path);
-        if let Some(Err(error)) = order.as_ref().map(|order| discard(work_dir, &path, order)) {
+        let is_discarded = folders.discarded.remove(&path);
+        if is_discarded && let Err(error) = discard(&VolumeFolder(path.clone())) {
             warn!(%error, ?path, "could not put the volumes of an image into the trash");
         }
         if path.exists() && expires(&path) {
             folders.idle_since.insert(path, Instant::now());
             self.released.notify_one();
         }
-        order.is_some()
+        is_discarded
     }
 
     /// Deletes the folders whose time is up, until it is dropped. `gc_delay` can shorten that time.
@@ -264,14 +267,17 @@ impl ImageVolumes {
     }
 }
 
-/// Moves a folder's directories towards the trash, and lets the rest expire. A label ends with its task's name.
-fn discard(work_dir: &Path, path: &Path, order: &KeepVolumes) -> io::Result<()> {
-    let (folder, task) = (VolumeFolder(path.to_owned()), order.label.rsplit(' ').next());
+/// Moves the directories of a folder that had to last towards the trash. A label ends with its task's name.
+fn discard(folder: &VolumeFolder) -> io::Result<()> {
+    let (Some((role, label)), Some(work_dir)) = (folder.trash_name(), folder.0.ancestors().nth(2))
+    else {
+        return Ok(());
+    };
+    let task = label.rsplit(' ').next().unwrap_or_default();
     for (mount_point, directory) in folder.directories()? {
-        let name = format!("image-{}-{mount_point}", task.unwrap_or_default());
-        removed_volumes::take(work_dir, &order.role, &name, &directory)?;
+        removed_volumes::take(work_dir, &role, &format!("image-{task}-{mount_point}"), &directory)?;
     }
-    folder.set_owner(None)
+    Ok(())
 }
 
 /// A folder whose owner can't be read has to last too.
@@ -285,7 +291,9 @@ async fn delete(path: &Path, runtimes: &Runtimes) -> Result<(), String> {
         let daemon = runtimes.get(RuntimeKind::Docker).and_then(|it| it.volumes());
         daemon.ok_or("this agent doesn't use Docker")?.remove_volume(&name).await?;
     }
-    let removed = aside("image volumes", move || tree::remove(&folder.0)).await;
+    let removed =
+        aside("image volumes", move || discard(&folder).and_then(|()| tree::remove(&folder.0)))
+            .await;
     removed.ok_or("no thread could be started")?.map_err(|it| it.to_string())
 }
 
@@ -313,7 +321,7 @@ mod tests {
         let volumes = ImageVolumes::default();
         volumes.recover(work_dir, |_| true);
         volumes.obey(work_dir, agent, framework, &order(true)).unwrap();
-        volumes.release(work_dir, &container);
+        volumes.release(&container);
         assert!(!is_idle(&volumes));
 
         let volumes = ImageVolumes::default();
@@ -325,5 +333,20 @@ mod tests {
         assert!(is_idle(&volumes));
         volumes.obey(work_dir, agent, framework, &order(true)).unwrap();
         assert!(!is_idle(&volumes));
+    }
+
+    #[test]
+    fn only_a_folder_that_had_to_last_has_volumes_for_the_trash() {
+        let work_dir = tempfile::tempdir().unwrap();
+        let folder = VolumeFolder(work_dir.path().join(work_dir::IMAGE_VOLUMES).join("folder"));
+        fs::create_dir_all(folder.0.join("0a/data/orders")).unwrap();
+        discard(&folder).unwrap();
+        assert_eq!(removed_volumes::waiting(work_dir.path()), []);
+
+        folder.set_trash_name("shop", "instance 1 db").unwrap();
+        discard(&folder).unwrap();
+        let [removed] = &removed_volumes::waiting(work_dir.path())[..] else { panic!("one waits") };
+        assert_eq!([&removed.role, &removed.name], ["shop", "image-db"]);
+        assert!(removed.path.join("orders").exists());
     }
 }

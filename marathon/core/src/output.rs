@@ -91,6 +91,8 @@ pub struct ChangeDone {
 pub enum EmptyStart {
     /// Its next instances don't get the files in the `VOLUME`s of its image.
     ImageVolume { app: PathId },
+    /// It is removed, and has state in such a `VOLUME`.
+    RemovedState { app: PathId },
     /// All its instances end, and with them the files that they have kept over restarts.
     OwnFiles { app: PathId },
     /// A volume that doesn't exist takes the place of one with data.

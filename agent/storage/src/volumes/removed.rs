@@ -9,13 +9,15 @@ use std::{fs, io};
 use meros_agent_base::sandbox::removed_volumes::{self, RemovedVolume};
 use meros_runtime::whole_file::sync_folder;
 use meros_volumes::Volume;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::folder::{Folder, Name, Record};
 use super::state::Volumes;
 
 const REPORT_PAUSE: Duration = Duration::from_secs(2);
+/// Nobody announces the volumes of an image that have expired.
+const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Volumes {
     /// Call it after such a volume was given up.
@@ -38,7 +40,7 @@ impl Volumes {
             while !names.is_empty() && self.report(&names).await.is_err() {
                 sleep(REPORT_PAUSE).await;
             }
-            self.destroyed.notified().await;
+            let _ = timeout(LOOK_INTERVAL, self.destroyed.notified()).await;
         }
     }
 

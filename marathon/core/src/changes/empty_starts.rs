@@ -25,6 +25,10 @@ impl Marathon {
     pub(super) fn empty_starts(&self, plan: &Plan) -> Vec<EmptyStart> {
         let mut found = Vec::new();
         for (app, change) in &plan.affected {
+            let has_data = |it: &Arc<Instance>| it.has_state() && it.has_image_data(&it.spec);
+            if change.after.is_none() && self.instances.of(app).any(has_data) {
+                found.push(EmptyStart::RemovedState { app: app.clone() });
+            }
             let (Some(old), Some(new)) = (&change.before, &change.after) else { continue };
             let ends_all = old.revision() != new.revision() || new.instances == 0;
             let loses_files = |instance: &Arc<Instance>| match instance.has_state() {

@@ -192,7 +192,7 @@ impl Marathon {
             true => self.returning.add_if_tied(&instance),
             false => self.stop_awaiting_home(&instance.id),
         }
-        self.keep_orders.keep(&instance);
+        self.keep_orders.follow(self.instances.get(&instance.id).map(Arc::as_ref), &instance);
         self.mark(instance.id.app());
         self.instances.put(instance);
     }

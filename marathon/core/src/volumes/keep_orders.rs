@@ -33,6 +33,16 @@ impl KeepOrders {
         self.add(instance, &KeepVolumes { discard: true, ..KeepVolumes::default() });
     }
 
+    /// Has the files of `new` kept. Those of containers that only its `earlier` form had go to the trash.
+    pub(crate) fn follow(&mut self, earlier: Option<&Instance>, new: &Instance) {
+        let stays_tied = new.has_state() && new.image_home.is_some();
+        if let Some(earlier) = earlier.filter(|earlier| stays_tied && earlier.spec.pod.is_some()) {
+            // The next line overrides this for the labels that stay.
+            self.discard(earlier);
+        }
+        self.keep(new);
+    }
+
     pub(crate) fn send(&mut self, agents: &AgentFeed, out: &mut Out) {
         use AgentState::{Active, Deactivated, Draining, Gone};
         self.0.retain(|agent, orders| {

@@ -72,8 +72,11 @@ pub(super) fn may_change(cx: &Context, key: &Key) -> bool {
 }
 
 pub(super) fn remove(key: &Key) -> Button {
-    Button::new("Remove", "DELETE", path(key))
-        .warn(format!("Remove the {key}? This can't be undone."))
+    let outlook = match key.kind == "volume" {
+        true => "Data on an agent's disk stays in the trash for a day.",
+        false => "This can't be undone.",
+    };
+    Button::new("Remove", "DELETE", path(key)).warn(format!("Remove the {key}? {outlook}"))
 }
 
 /// A time in an object.

@@ -1,5 +1,7 @@
 //! Refuses the changes after which an instance could not go on with its state.
 
+use std::path::Path;
+
 use crate::apps::RunSpec;
 use crate::changes::Draft;
 use crate::instances::Instance;
@@ -54,12 +56,39 @@ fn obstacle(
         let why = format!("the other runtime on {host} lacks the files in the VOLUMEs of {app}");
         return Some(("/container/type", why));
     }
-    let path = hidden_paths(instance, new).find(|path| instance.spec.has_database_at(path))?;
+    if let Some(name) = lost_container(&instance.spec, new) {
+        let why = format!("the files in the VOLUMEs of {app} belong to the container name {name}");
+        return Some(("/containers", why));
+    }
+    let are_paths_known = instance.image_home.as_ref().is_some_and(|home| home.paths.is_some());
+    let path = hidden_paths(instance, new)
+        .filter(|path| are_paths_known || instance.spec.has_database_at(path))
+        .find(|path| !brings_data(marathon, instance, new, path))?;
     let why = format!(
-        "the new mount would hide the database that {app} has in its image's VOLUME {path}: first \
-         dump it, or copy it with `meros cp`"
+        "the new mount would hide the files that {app} has in its image's VOLUME {path}: first copy \
+         them with `meros cp`, or dump its database"
     );
     Some(("/container/volumes", why))
+}
+
+/// A container of a pod that `new` lacks, and that has the pod's state as far as is known.
+fn lost_container<'a>(old: &'a RunSpec, new: &RunSpec) -> Option<&'a str> {
+    let stays = |name: &str| new.containers().iter().any(|container| container.name == name);
+    let stays_any = old.containers().iter().any(|container| stays(&container.name));
+    let mut lost = old.containers().iter().filter(|container| !stays(&container.name));
+    lost.find(|container| !stays_any || container.task.has_database_image())
+        .map(|container| container.name.as_str())
+}
+
+/// Whether the mount at `path` has data of its own, as when a user goes back to an earlier volume.
+fn brings_data(marathon: &Marathon, instance: &Instance, new: &RunSpec, path: &str) -> bool {
+    let writes = new.writes();
+    let mut covering = writes.iter().filter(|write| Path::new(path).starts_with(write.path));
+    instance.has_data()
+        || covering.any(|write| {
+            let name = write.volume.name_for(instance.number());
+            marathon.volume_facts.has_data(marathon.namespace_of(new), &name)
+        })
 }
 
 /// The `VOLUME`s of an instance over which `new` mounts something. If its agent hasn't named them, any new mount may.

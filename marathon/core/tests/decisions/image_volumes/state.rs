@@ -310,7 +310,10 @@ fn files_expire_after_a_wipe_a_removal_and_the_label_and_replicas_become_interch
             case.wipe();
             assert_eq!(case.world.running(&case.name).len(), 1);
         },
-        |case| drop(case.apply(RootChange::DeleteApp(id(&case.name)))),
+        |case| {
+            let warnings = case.apply(RootChange::DeleteApp(id(&case.name)));
+            assert_eq!(warnings, [EmptyStart::RemovedState { app: id(&case.name) }]);
+        },
         |case| {
             let warnings = case.apply(put(stateless(case.spec.clone())));
             assert_eq!(warnings, [EmptyStart::ImageVolume { app: id(&case.name) }]);
@@ -337,6 +340,12 @@ fn no_new_mount_or_runtime_hides_a_database() {
         case.refuse(built_in);
         case.apply(put(with_host_path(spec, "/srv/dumps", "/dumps")));
     }
+}
+
+#[test]
+fn no_new_mount_hides_plain_files() {
+    let spec = with_image("/with-volume-notes", "notes", 1);
+    Case::new(spec.clone()).refuse(with_host_path(spec, "/srv/notes", "/data"));
 }
 
 #[test]

@@ -104,7 +104,7 @@ Examples:
         #[command(flatten)]
         options: meros_cli_images::build::Options,
     },
-    /// Remove the services; the data of their volumes is kept
+    /// Remove the services; the data of their named volumes is kept
     Down {
         #[command(flatten)]
         operands: Operands,
