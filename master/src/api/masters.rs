@@ -268,8 +268,9 @@ async fn change(api: &Api, kind: Kind, master: Progress) -> Response {
 /// another, so it is shown as an observer.
 pub(super) fn view(members: Members, api: &Api) -> Masters {
     let store = api.store.node();
-    let (store_members, store_progress) =
-        (store.membership().borrow().clone(), store.members().ok());
+    // The node changes its membership under the lock that `members` takes, so no borrow may last until then.
+    let store_members = store.membership().borrow().clone();
+    let store_progress = store.members().ok();
     let store_lag = |id| {
         let Members { last, all, .. } = store_progress.as_ref()?;
         Some(last.saturating_sub(all.iter().find(|known| known.member.id == id)?.matched))
