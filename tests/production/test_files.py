@@ -246,6 +246,8 @@ class Files(WithDatabase):
         compose = f"compose -f {ROOT}/examples/compose.yaml"
         meros(self.three, f"{compose} stop")
         self.assertNotIn("site", meros(self.three, "tasks -q"))
+        self.assert_refused(self.three, f"{compose} run --rm visitor true </dev/null", "compose start web")
+        meros(self.three, f"{compose} start web")
         script = "wget -qO- http://web:8000; echo $WORD $PWD; exit 7"
         printed = meros(self.three, f"{compose} run --rm -e WORD=in -w /tmp visitor sh -c '{script}' </dev/null || echo $?")
         self.assertEqual(printed, "Hello from site\nin /tmp\n7\n")

@@ -34,6 +34,8 @@ use warp::reply::Response;
 use crate::api::{Api, scheduler, upgrade};
 use crate::paths::Route;
 
+/// How long the list of masters waits for the state store's group.
+const STORE_WAIT: Duration = Duration::from_secs(1);
 /// The longest lifetime of an expiring join token.
 const TOKEN_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// A new leader has heard from all running masters by then.
@@ -62,8 +64,8 @@ pub(crate) async fn answer(api: &Api, route: Route, mut request: Request) -> Res
         return upgrade::show(api, &request).await.unwrap_or_else(Rejection::into_response);
     }
     if is_read {
-        let view = serde_json::to_vec(&view(members, api)).expect("names and numbers are JSON");
-        return json(&request, view);
+        let view = with_store_lags(view(members, api), api).await;
+        return json(&request, serde_json::to_vec(&view).expect("names and numbers are JSON"));
     }
     // POST and not GET, because a backup contains the authority's private key.
     if route == Route::MastersBackup {
@@ -264,17 +266,27 @@ async fn change(api: &Api, kind: Kind, master: Progress) -> Response {
     }
 }
 
+/// The store's group is locked while it writes, which a hung disk never ends.
+async fn with_store_lags(mut view: Masters, api: &Api) -> Masters {
+    let store = api.store.node();
+    let reading = meros_runtime::spawn::spawn_blocking(move || store.members());
+    let Ok(Ok(Ok(Members { last, all, .. }))) = tokio::time::timeout(STORE_WAIT, reading).await
+    else {
+        return view;
+    };
+    for master in &mut view.masters {
+        let own = all.iter().find(|known| known.member.id.to_string() == master.id);
+        // Only the group's leader knows how far the members are.
+        let matched = own.map(|known| known.matched).filter(|matched| *matched > 0);
+        master.store_lag = matched.map(|matched| last.saturating_sub(matched));
+    }
+    view
+}
+
 /// A master that votes on the registry but not yet in the state store's group can't replace
 /// another, so it is shown as an observer.
 pub(super) fn view(members: Members, api: &Api) -> Masters {
-    let store = api.store.node();
-    // The node changes its membership under the lock that `members` takes, so no borrow may last until then.
-    let store_members = store.membership().borrow().clone();
-    let store_progress = store.members().ok();
-    let store_lag = |id| {
-        let Members { last, all, .. } = store_progress.as_ref()?;
-        Some(last.saturating_sub(all.iter().find(|known| known.member.id == id)?.matched))
-    };
+    let store_members = api.store.node().membership().borrow().clone();
     let Members { leader, term, last, all, .. } = members;
     let votes_in_store = |id| store_members.votes.get(&id) == Some(&true);
     let master = |it: Progress| Master {
@@ -288,7 +300,7 @@ pub(super) fn view(members: Members, api: &Api) -> Masters {
         .to_owned(),
         active: it.is_active,
         lag: last.saturating_sub(it.matched),
-        store_lag: store_lag(it.member.id),
+        store_lag: None,
     };
     let leaving = store_members.votes.keys().filter(|id| all.iter().all(|it| it.member.id != **id));
     let leaving = leaving.map(ToString::to_string).collect();
