@@ -79,7 +79,13 @@ async fn tokens_expire_by_default_and_an_agent_that_has_left_needs_one_to_come_b
         assert_eq!(printed.stdout.contains("The tokens expire at"), expires, "{printed:?}");
     }
     let one = agent(&home, "one", &["--join", &token]).await;
-    id_of(&home, "one").await;
+    let id = id_of(&home, "one").await;
+    // Its certificate has the id a moment before the agent counts itself a member, which has to say that it leaves.
+    until("the agent's id", async || match one.api.get("/state").await {
+        state if state["id"] == id => Ok(()),
+        state => Err(state),
+    })
+    .await;
     one.stop().await;
     registered(&master.api, 0).await;
     let (masters, copied) = ([master.address()], identity(&home, "one"));

@@ -385,9 +385,10 @@ async fn agents_frameworks_and_commands_leave_a_silent_leader_for_its_successor(
     let mut agent = Role::start(&home, "agent", &[&line[..], &more].concat()).await;
     // Each knows only the leader, and has to learn the others.
     let first = silent.address();
-    let mut marathon =
-        Role::start(&home, "marathon", &["--master", &first, "--work-dir", "m"]).await;
-    let mut batch = Role::start(&home, "batch", &["--master", &first, "--work-dir", "b"]).await;
+    // After a slow election, a framework with a short lease would lose that before it hears of the successor.
+    let line = |folder| ["--master", &first, "--leader-timeout", "30000", "--work-dir", folder];
+    let mut marathon = Role::start(&home, "marathon", &line("m")).await;
+    let mut batch = Role::start(&home, "batch", &line("b")).await;
     marathons::leader(&marathon.api, "").await;
     let kept = ids(&deploy(&marathon.api, &sleeper("/kept", 1)).await);
     let all = format!("{first},{},{}", masters[0].address(), masters[1].address());

@@ -240,6 +240,7 @@ impl Cluster {
         // It never fits, so there is a deployment, a queue and demand.
         let mut waiting = app("/shop/waiting", MARK);
         waiting["cpus"] = 100.into();
+        waiting["portDefinitions"][0]["labels"]["VIP_0"] = format!("/{MARK}:81").into();
         self.until("marathon", "deployer:shop", "PUT /v2/apps/shop/waiting", &waiting, "").await;
         let job = json!({"task": {"cmd": format!("echo {MARK}"), "cpus": 100}});
         self.until("batch", "deployer:shop", "PUT /v1/batch/jobs/shop.report", &job, "").await;
