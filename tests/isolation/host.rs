@@ -132,7 +132,7 @@ impl Host {
             if flags.contains(&"--containerizers") { "" } else { " --containerizers mesos" };
         let own = format!(
             "agent --master 127.0.0.1 --work-dir {} --advertise-ip 127.0.0.1 --hostname 127.0.0.1 --anonymous-exec \
-             --kill-delay 0secs --recovery-timeout 20secs{runtimes}{resources}",
+             --allow-anonymous --kill-delay 0secs --recovery-timeout 20secs{runtimes}{resources}",
             home.join("agent")
         );
         let line: Vec<String> = [program, &Vec::from_iter(own.split(' ')), flags]

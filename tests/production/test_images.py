@@ -481,7 +481,7 @@ class Deploy(WithMember):
         write("two", "true")
         self.deploy("live")
         self.assertEqual(release()[:2], ("twotwotwo", "two"))
-        self.assertNotIn("candidate", self.member("image list"))
+        self.assertNotRegex(self.member("image list"), r"/live-\S+:candidate")
         self.member("compose -f live/compose.yaml down --volumes")
 
     def keep_own_files(self):

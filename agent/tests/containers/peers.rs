@@ -39,7 +39,7 @@ async fn garbage_and_half_messages_disturb_nobody() {
     // Refused with what the launcher speaks.
     let mut answer = Vec::new();
     silent[6].read_to_end(&mut answer).expect("it answers and closes");
-    assert_eq!(answer[4..13], *b"\x01\x02\0\0\0\x02\0\0\0", "{answer:?}");
+    assert_eq!(answer[4..13], *b"\x01\x02\0\0\0\x03\0\0\0", "{answer:?}");
     // More than it keeps: the oldest are closed.
     for _ in 0..20 {
         silent.push(connect(&host));

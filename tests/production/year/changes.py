@@ -14,6 +14,14 @@ KEEP = "--keep 1m"
 
 
 def transfer_the_lead(world: World) -> None:
+    def is_complete() -> str:
+        # A server may still fetch an image of the last step.
+        try:
+            return world.meros("master check")
+        except AssertionError:
+            return ""
+
+    wait_for("complete servers", is_complete)
     other = world.victim(world.cluster.servers)
     host = other if world.cluster.leader() is world.spared[0] else world.spared[0]
     world.meros(f"master transfer {host.address}:{PORT}")

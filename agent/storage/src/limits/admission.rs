@@ -61,6 +61,10 @@ impl Limits {
                 processes::container_max(table),
             );
         }
+        // Without root, a container in a user namespace can't write its own score, and wouldn't start.
+        if !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
         let has_volumes = !spec.volumes.is_empty()
             || spec.mounts.iter().any(|it| !it.read_only)
             || consumers::writes_volumes(spec.info.as_deref());

@@ -32,6 +32,7 @@ shows . meros auth providers
 shows . meros marathon show
 shows master meros version
 shows . meros quota enforce
+shows early meros host replace-dead on
 shows work.dir meros debug flags master
 shows elected meros debug metrics master
 shows version meros debug get master /version
