@@ -205,7 +205,7 @@ class Host:
     def deaf_to(self, other: Host) -> Iterator[None]:
         """Breaks only the link between the two hosts."""
         chain = f"type filter hook prerouting priority -500; ip saddr {other.address} drop;"
-        self.run(f"nft 'table ip deaf {{ chain all {{ {chain} }}; }}'")
+        self.run(f"nft 'table ip deaf {{ chain arrivals {{ {chain} }}; }}'")
         try:
             yield
         finally:

@@ -34,7 +34,8 @@ checkpoint;
 
 @long_test
 class BusyBackups(Hosts):
-    disk_bytes = (1 << 30) + 4 * (BALLAST_MB << 20)
+    # Each round leaves the copy that it replaces in the trash.
+    disk_bytes = (3 << 30) + (3 + ROUNDS) * (BALLAST_MB << 20)
 
     def test_the_total_of_all_accounts_is_right_after_each_restore(self) -> None:
         with self.logs_on_failure():
