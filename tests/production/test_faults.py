@@ -253,7 +253,7 @@ class Faults(unittest.TestCase):
             wait_for("the cause", lambda: "other masters hear it" in self.cluster.meros("status"), 60)
             time.sleep(self.began + 110 - time.monotonic())
             self.assertEqual(self.cluster.tasks(REDIS), self.redis)
-            for entry in set(self.cluster.hosts) - {leader}:
+            for entry in self.cluster.agents:
                 with socket.create_connection((entry.address, REDIS_PORT), timeout=5) as database:
                     database.sendall(b"PING\r\n")
                     self.assertEqual(database.recv(16), b"+PONG\r\n", entry.name)
