@@ -283,7 +283,14 @@ async fn run_role(
         work_dir: work_dir.path().to_owned(),
     });
     let copying = AbortOnDropHandle::new(spawn(Arc::clone(&blobs).run()));
-    let objects = ObjectRoutes::filter(objects, &secrets, guard.clone(), stop_serving.clone());
+    let (endpoints, hub) = Hub::new();
+    let objects = ObjectRoutes::filter(
+        objects,
+        &secrets,
+        endpoints.clone(),
+        guard.clone(),
+        stop_serving.clone(),
+    );
     let health = crate::plugins::filter(programs.clone(), guard.clone());
     let standby = Handlers { http: standby.filter(), agents };
     let (handlers, current_handlers) = watch::channel(standby.clone());
@@ -293,7 +300,6 @@ async fn run_role(
         security.with_supplied(config.supplied_certificate.clone()).with_framed();
     let revocations = Revocations(node.read_state(Registry::revoked).map_err(RunError::Failed)?);
     let state = store::StoreService::new(store.clone(), guard.clone(), secrets.objects().clone());
-    let (endpoints, hub) = Hub::new();
     let table = services::service(endpoints.clone(), guard.clone(), identities.clone());
     let relay = services::follow_leader(endpoints.clone(), node.status(), identities.clone());
     let copies = meros_master_usage::follow_leader(work_dir.path(), &node);

@@ -92,7 +92,9 @@ labels! {
     DISRUPTION_BUDGET = "MEROS_DISRUPTION_BUDGET", [App];
     /// The same for `routes`.
     ROUTES = "MEROS_ROUTES", [App];
-    /// The same for `autoscale`.
+    /// Of an app or pod without domains: the protected rules that it had last. Only Marathon writes it.
+    FORMER_ROUTES = "MEROS_FORMER_ROUTES", [App];
+    /// Of an app or pod: its field `autoscale`.
     AUTOSCALE = "MEROS_AUTOSCALE", [App];
     /// Of an app or job: the service of a Compose file that it was made from.
     COMPOSE_SERVICE = "MEROS_COMPOSE_SERVICE", [App, Job];

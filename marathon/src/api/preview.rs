@@ -5,7 +5,7 @@
 use meros_api::previews::Preview;
 use meros_marathon_core::apps::RunSpec;
 use meros_plugin_api::authz::Action;
-use meros_proto::labels::ROUTES;
+use meros_proto::labels::{FORMER_ROUTES, ROUTES};
 use meros_service::http::{ApiError, Reply, Request, render};
 use meros_web::diff;
 use serde_json::{Value, json};
@@ -47,7 +47,9 @@ pub(super) fn compared(spec: &RunSpec) -> Value {
 /// [`definition`] with the field `routes` in the place of its label, whose JSON is hard to read.
 pub(super) fn with_routes(spec: &RunSpec) -> Value {
     let mut shown = definition(spec);
-    let label = shown.get_mut("labels").and_then(|it| it.as_object_mut()?.remove(ROUTES));
+    let mut remove = |name| shown.get_mut("labels")?.as_object_mut()?.remove(name);
+    remove(FORMER_ROUTES);
+    let label = remove(ROUTES);
     if let Some(routes) = label.and_then(|it| serde_json::from_str(it.as_str()?).ok()) {
         shown["routes"] = routes;
     }

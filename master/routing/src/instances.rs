@@ -10,7 +10,7 @@ use meros_objects::{DEFAULT_NAMESPACE, Table};
 use meros_proto::services::endpoint::{Kind, Readiness};
 use meros_proto::services::{Endpoint, Port};
 use meros_services::Entry;
-use meros_services::task::app_of;
+use meros_services::task::{app_of, is_tcp};
 
 use crate::routes::Counts;
 
@@ -116,9 +116,4 @@ fn address(task: &Endpoint, port: &Port, app: &AppKey) -> Option<SocketAddr> {
     };
     let ip = addresses.iter().filter_map(|it| it.parse::<IpAddr>().ok()).min()?;
     Some(SocketAddr::new(ip, u16::try_from(number).ok().filter(|it| *it > 0)?))
-}
-
-/// Frameworks also write `http` and the like.
-fn is_tcp(port: &Port) -> bool {
-    !matches!(&*port.protocol, "udp" | "sctp")
 }

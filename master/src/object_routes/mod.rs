@@ -2,6 +2,7 @@
 //! Volumes also have `/objects/volumes/NAME/move`, and what is in [`volumes`].
 
 mod route_logins;
+mod route_ports;
 mod token_creators;
 mod volumes;
 
@@ -15,6 +16,7 @@ use http::{Method, StatusCode};
 use meros_access::{Guard, Subject, not_authorized};
 use meros_api::space::Space;
 use meros_master_secrets::Secrets;
+use meros_master_services::Hub;
 use meros_master_term::objects::{ObjectError, Objects, check_removal};
 use meros_master_term::request::{self, Request, is_read};
 use meros_master_term::respond::{self, Rejection};
@@ -78,6 +80,7 @@ pub(crate) struct ObjectRoutes {
     objects: Objects,
     secrets: Arc<Secrets>,
     controllers: Vec<Box<dyn Controller>>,
+    endpoints: Hub,
     guard: Guard,
     /// Ends the streams.
     stopping: CancellationToken,
@@ -87,12 +90,13 @@ impl ObjectRoutes {
     pub(crate) fn filter(
         objects: Objects,
         secrets: &Arc<Secrets>,
+        endpoints: Hub,
         guard: Guard,
         stopping: CancellationToken,
     ) -> BoxedFilter<(Response,)> {
         let controllers = controllers::all(secrets, guard.is_cluster());
         let secrets = Arc::clone(secrets);
-        let routes = Arc::new(Self { objects, secrets, controllers, guard, stopping });
+        let routes = Arc::new(Self { objects, secrets, controllers, endpoints, guard, stopping });
         let answer = move |request: Request| {
             let routes = Arc::clone(&routes);
             async move { routes.answer(request).await.unwrap_or_else(Rejection::into_response) }
@@ -273,6 +277,7 @@ impl ObjectRoutes {
         let (version, mut object) =
             parse(controller.kind(), key, body).map_err(ObjectError::Invalid)?;
         let completion = controller.prepare_put(&mut object).await?;
+        let routed_tasks = route_ports::tasks_of(&self.endpoints, &object).await;
         let change = self.objects.change(|transaction| {
             let (table, mut new) = (transaction.table, object.clone());
             let old = table.get(&new.key).filter(|it| !it.is_removed());
@@ -284,6 +289,7 @@ impl ObjectRoutes {
             new.status = old.map(|it| it.status.clone()).unwrap_or_default();
             if new.key.kind == Route::KIND.name {
                 route_logins::keep(table, body, &mut new)?;
+                route_ports::check(table, &new, routed_tasks.as_deref())?;
             }
             controller.put(transaction, &mut new)?;
             if new.key.kind == Token::KIND.name && old.is_none() {

@@ -299,6 +299,11 @@ impl RuleSettings {
     /// It has none.
     pub fn apply(&self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
         let mut all = rules(draft);
+        // A route of the user's own may lead to the app's only port.
+        let is_only_of_port = *self == Self { opens_port: self.opens_port, ..Self::default() };
+        if all.is_empty() && is_only_of_port && tcp_ports(draft).len() == 1 {
+            return self.set_privacy(&json!({}), draft, option);
+        }
         if all.is_empty() {
             return Err(Mistake::new("the app has no domain".to_owned())
                 .hint("add --domain NAME".to_owned()));

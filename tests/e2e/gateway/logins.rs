@@ -182,8 +182,17 @@ async fn a_site_asks_for_its_password_after_ordinary_changes() {
         site.admin(&format!("apply -f {} --monitor 0s", site.home.write("wiki.json", app))).await
     };
     apply(json!([{"domains": ["a.test"]}])).await;
-    site.admin("app update wiki --domain-passwords users").await;
+    site.admin("route create older --domain old.test --to wiki").await;
+    site.ends(None, "app update wiki --domain-passwords users", 1, "the route older").await;
+    let protect_older = "route update older --domain old.test --to wiki --passwords users";
+    site.ends(None, protect_older, 1, "--domain-open-port=false").await;
+    site.admin("route remove older").await;
+    site.admin("app update wiki --domain-passwords users --monitor 0s").await;
     answers("http://a.test", "401").await;
+    site.admin("app update wiki --domain-rm a.test").await;
+    answers("http://a.test", "404").await;
+    site.admin("app update wiki --domain a.test").await;
+    is_protected("http://a.test").await;
     apply(json!([{"domains": ["a.test", "b.test"]}])).await;
     is_protected("http://b.test").await;
     is_protected("http://a.test").await;
@@ -214,5 +223,29 @@ async fn a_site_asks_for_its_password_after_ordinary_changes() {
     assert!(!changes.contains("planted"), "{changes}");
     answers("http://a.test/new", "301").await;
     is_protected("http://a.test/admin").await;
+    site.stop(&[]).await;
+}
+
+#[tokio::test]
+async fn a_route_of_ones_own_has_a_login_only_beside_closed_ports() {
+    let site = Site::with_users().await;
+    let gateway = site.gateway(loopback_address()).await;
+    site.home.write("users", format!("ann:{APR1}\n"));
+    site.admin("secret create users users").await;
+    let command = format!("exec {} serve --text wiki", env!("CARGO_BIN_EXE_meros"));
+    let mut app = json!({"id": "/wiki", "cmd": command, "cpus": 0.1, "mem": 64});
+    site.admin(&format!("apply -f {} --monitor 0s", site.home.write("wiki.json", &app))).await;
+    let create = "route create own --domain own.test --to wiki --passwords users";
+    site.ends(None, create, 1, "meros app update /wiki --domain-open-port=false").await;
+    site.admin("app update /wiki --domain-open-port=false --monitor 0s").await;
+    site.admin(create).await;
+    site.answers(&gateway, "-u ann:sesame http://own.test", "wiki\n200").await;
+
+    // The file has never had the label, and Marathon keeps the port closed.
+    let applied = site.admin(&format!("apply -f {}", site.home.write("wiki.json", &app))).await;
+    assert!(applied.starts_with("no differences"), "{applied}");
+    app["portDefinitions"] = json!([{"port": 0, "labels": {"MEROS_PUBLISH": "8000"}}]);
+    let apply = format!("apply -f {}", site.home.write("wiki.json", &app));
+    site.ends(None, &apply, 1, "the published port 8000").await;
     site.stop(&[]).await;
 }

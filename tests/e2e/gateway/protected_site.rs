@@ -210,3 +210,31 @@ async fn a_login_is_refused_beside_a_published_port_and_outlasts_the_labels_of_m
     assert_eq!(client.app().await["labels"], json!({"MEROS_ROUTES": rules.to_string()}));
     client.0.stop().await;
 }
+
+#[tokio::test]
+async fn a_login_closes_a_port_of_the_host_and_outlasts_the_last_domain() {
+    let client = Client::start().await;
+    let protection = json!({"login": {"secret": "users"}, "allow": ["10.0.0.0/8"]});
+    let site = json!([with(json!({"domains": ["a.test"]}), protection)]);
+    let file = json!({"id": "/site/web", "cmd": "serve", "instances": 0, "replaceLabels": true});
+    let with_routes = |routes: Value| with(file.clone(), json!({"routes": routes}));
+    let removals =
+        [(APP, json!({"routes": []})), (REPLACE, file.clone()), (GROUP, json!({"apps": [file]}))];
+    for (path, mut removal) in removals {
+        client.change("PUT", REPLACE, &with_routes(site.clone())).await;
+        assert_eq!(protected_domains(&client.app().await), Some(vec!["a.test".to_owned()]));
+        let closed = json!([{"port": 0, "name": "default", "labels": {"MEROS_PRIVATE": "true"}}]);
+        match removal.get_mut("apps") {
+            Some(apps) => apps[0]["portDefinitions"] = closed,
+            None => removal["portDefinitions"] = closed,
+        }
+        client.change("PUT", path, &removal).await;
+        assert!(client.app().await["labels"]["MEROS_ROUTES"].is_null(), "{removal}");
+        client.change("PUT", REPLACE, &with(file.clone(), json!({"mem": 64}))).await;
+        client.change("PUT", REPLACE, &with_routes(json!([{"domains": ["b.test"]}]))).await;
+        let app = client.app().await;
+        assert_eq!(protected_domains(&app), Some(vec!["b.test".to_owned()]), "{removal}: {app}");
+        assert!(app["labels"]["MEROS_FORMER_ROUTES"].is_null(), "{app}");
+    }
+    client.0.stop().await;
+}

@@ -1,13 +1,13 @@
 //! Live settings: routes, autoscaling and a canary's traffic. They belong to no revision, and no deployment locks them.
 
 use meros_objects::kinds::route::Rule;
-use meros_proto::labels::{AUTOSCALE, ROLLOUT, ROUTES};
+use meros_proto::labels::{AUTOSCALE, FORMER_ROUTES, ROLLOUT, ROUTES};
 use serde_json::json;
 
 use super::RunSpec;
 
 /// They hold the settings' text. The other parts of a rollout are compared as fields.
-const LABELS: [&str; 3] = [ROUTES, AUTOSCALE, ROLLOUT];
+const LABELS: [&str; 4] = [ROUTES, FORMER_ROUTES, AUTOSCALE, ROLLOUT];
 
 impl RunSpec {
     /// Whether `other` has other live settings, be it only in words.
@@ -20,7 +20,7 @@ impl RunSpec {
     /// This earlier definition with the routes of `current`, and with its autoscaling if that fits.
     pub fn with_live_settings_of(&self, current: &Self) -> Self {
         let mut routed = Self { routes: self.fitted(&current.routes), ..self.clone() };
-        routed.copy_labels(current, &[ROUTES]);
+        routed.copy_labels(current, &[ROUTES, FORMER_ROUTES]);
         if routed.routes != current.routes {
             let text = (!routed.routes.is_empty()).then(|| json!(routed.routes).to_string());
             routed.replace_label(ROUTES, text.as_deref());
@@ -39,6 +39,12 @@ impl RunSpec {
     pub fn set_routes(&mut self, rules: Vec<Rule>, text: &str) {
         self.routes = rules;
         self.replace_label(ROUTES, Some(text));
+    }
+
+    /// Stores the JSON of the rules that a definition without any had last.
+    pub fn set_former_routes(&mut self, text: Option<&str>) {
+        self.replace_label(FORMER_ROUTES, None);
+        self.labels.extend(text.map(|text| (FORMER_ROUTES.to_owned(), text.to_owned())));
     }
 
     /// `rules` at the ports of this definition. No domain loses its login or its `allow`.

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use meros_marathon_core::apps::RunSpec;
-use meros_objects::kinds::route::{EarlierRules, Route, Rule};
-use meros_objects::{Spec, Table};
-use meros_proto::labels::ROUTES;
+use meros_objects::kinds::route::{EarlierRules, Rule};
+use meros_proto::labels::{FORMER_ROUTES, ROUTES};
 use meros_service::http::ApiError;
 use serde_json::Value;
 
 use super::ports::Port;
-use crate::api::context::Api;
+use super::user_routes::UserRoutes;
 
 pub(super) fn keep(
-    api: &Api,
     spec: &mut Arc<RunSpec>,
     stored: Option<&RunSpec>,
+    of_users: &UserRoutes,
 ) -> Result<(), ApiError> {
+    remember_last_rules(spec, stored);
     let Some(text) = spec.labels.get(ROUTES) else { return Ok(()) };
     let mut earlier = match stored {
         Some(old) if has_protecting_labels(old) && !has_protecting_labels(spec) => {
@@ -25,12 +25,11 @@ pub(super) fn keep(
         Some(old) if old.labels.get(ROUTES) == Some(text) && Port::all(old) == Port::all(spec) => {
             return Ok(());
         }
+        Some(old) if old.routes.is_empty() => former_rules(old).unwrap_or_default(),
         Some(old) => old.routes.clone(),
         None => Vec::new(),
     };
-    let framework = &api.config.core.framework_name;
-    let mut others =
-        api.term.objects.read(|mirror| rules_of_users(mirror.table(), framework, spec));
+    let mut others = Vec::from_iter(of_users.rules().cloned());
     // A further name of a protected app is protected, also if somebody has written an open route to it.
     if earlier.iter().any(Rule::is_protected) {
         others.retain(Rule::is_protected);
@@ -79,17 +78,18 @@ fn has_protecting_labels(spec: &RunSpec) -> bool {
     spec.gateway_rules().iter().skip(spec.routes.len()).any(Rule::is_protected)
 }
 
-/// The rules of those routes to the app that no framework derives.
-fn rules_of_users(table: &Table, framework: &str, spec: &RunSpec) -> Vec<Rule> {
-    let all = table.list(Route::KIND.name, Some(table.namespace_of_role(&spec.role)));
-    let routes = all
-        .filter(|object| object.spec["owner"].is_null())
-        .filter_map(|object| object.spec::<Route>());
-    let leads_there = |route: &Route| {
-        route
-            .backends
-            .iter()
-            .any(|backend| backend.framework == framework && backend.app == spec.id.as_str())
-    };
-    routes.filter(leads_there).flat_map(|route| route.rules).collect()
+/// An app that loses its last domain keeps its logins for the next one, so that a site can be renamed in two steps.
+fn remember_last_rules(spec: &mut Arc<RunSpec>, stored: Option<&RunSpec>) {
+    let former = stored.filter(|_| spec.routes.is_empty()).and_then(|old| {
+        let is_protected = old.routes.iter().any(Rule::is_protected);
+        old.labels.get(if is_protected { ROUTES } else { FORMER_ROUTES })
+    });
+    if spec.labels.get(FORMER_ROUTES) != former {
+        Arc::make_mut(spec).set_former_routes(former.map(String::as_str));
+    }
+}
+
+fn former_rules(spec: &RunSpec) -> Option<Vec<Rule>> {
+    let written: Vec<Value> = serde_json::from_str(spec.labels.get(FORMER_ROUTES)?).ok()?;
+    Rule::read_all(&written).ok()
 }

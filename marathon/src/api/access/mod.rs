@@ -6,6 +6,7 @@
 
 mod logins;
 mod ports;
+mod user_routes;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use meros_marathon_core::input::RootChange;
 use meros_marathon_core::view::View;
 use meros_service::http::ApiError;
 
+use self::user_routes::UserRoutes;
 use super::context::Api;
 
 /// Completes the definitions of `change`.
@@ -40,8 +42,11 @@ pub(super) fn preserve(api: &Api, view: &View, change: &mut RootChange) -> Resul
             continue;
         }
         let stored = stored.map(Arc::as_ref);
-        logins::keep(api, spec, stored)?;
-        ports::close(spec, stored)?;
+        let framework = &api.config.core.framework_name;
+        let of_users =
+            api.term.objects.read(|mirror| UserRoutes::to(spec, framework, mirror.table()));
+        logins::keep(spec, stored, &of_users)?;
+        ports::close(spec, stored, &of_users)?;
         if stored.is_none_or(|stored| stored.version != spec.version) {
             *spec = with_current_secrets(api, spec);
         }

@@ -12,6 +12,8 @@ use meros_objects::kinds::route::Rule;
 use meros_proto::labels::{PRIVATE, PUBLISH};
 use meros_service::http::ApiError;
 
+use super::user_routes::UserRoutes;
+
 /// Identifies a TCP port of an app across its versions. Several mappings may lead to one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
@@ -28,6 +30,15 @@ enum Opening {
     FixedHostPort(u16),
     AnyHostPort,
     HostNetwork,
+    /// A route that a user has written, by its name.
+    Route(String),
+}
+
+/// Where an app defines a port: its position in one of two lists.
+#[derive(Clone, Copy)]
+enum Place {
+    Definition(usize),
+    Mapping(usize),
 }
 
 /// A port definition or a port mapping for TCP.
@@ -36,20 +47,26 @@ struct Listener<'a> {
     labels: &'a BTreeMap<String, String>,
     /// How it is reached at its agent, unless it is private.
     at_agent: Option<Opening>,
-    /// Its position among all port mappings.
-    mapping: Option<usize>,
+    place: Place,
 }
 
-pub(super) fn close(spec: &mut Arc<RunSpec>, stored: Option<&RunSpec>) -> Result<(), ApiError> {
-    if !stored.into_iter().chain([&**spec]).flat_map(|it| &it.routes).any(Rule::is_protected) {
+pub(super) fn close(
+    spec: &mut Arc<RunSpec>,
+    stored: Option<&RunSpec>,
+    of_users: &UserRoutes,
+) -> Result<(), ApiError> {
+    let own_rules = stored.into_iter().chain([&**spec]).flat_map(|version| &version.routes);
+    if !own_rules.chain(of_users.rules()).any(Rule::is_protected) {
         return Ok(());
     }
     let (listeners, mut closed) = (Listener::all(spec), Vec::new());
-    let (routed, protected) = (ports_of(spec, |_| true), ports_of(spec, Rule::is_protected));
-    let was_protected = stored.map(|old| ports_of(old, Rule::is_protected)).unwrap_or_default();
+    let routed = ports_of(spec, of_users, |_| true);
+    let protected = ports_of(spec, of_users, Rule::is_protected);
+    let was_protected =
+        stored.map(|old| ports_of(old, of_users, Rule::is_protected)).unwrap_or_default();
     let old_listeners = stored.map(Listener::all).unwrap_or_default();
     let is_restarted = stored.is_none_or(|old| spec.config_differs(old));
-    for listener in &listeners {
+    for (position, listener) in listeners.iter().enumerate() {
         let port = listener.port;
         let has_lost_rules = was_protected.contains(&port) && !routed.contains(&port);
         let is_wanted_open =
@@ -67,32 +84,47 @@ pub(super) fn close(spec: &mut Arc<RunSpec>, stored: Option<&RunSpec>) -> Result
         // A way that was open on request goes with that request.
         let unasked = earlier.iter().filter(|old| old.privacy() != Some("false"));
         let known = BTreeSet::from_iter(unasked.flat_map(|old| old.openings()));
+        // In its host's network, an app that had one of its own may listen on other numbers than it is given.
+        let keeps_network = earlier.iter().all(|old| old.at_agent == listener.at_agent);
         for opening in listener.openings() {
-            let can_be_closed =
-                opening == Opening::AnyHostPort && spec.pod.is_none() && !has_lost_rules;
-            match opening {
-                _ if can_be_closed && (is_restarted || !known.contains(&opening)) => {
-                    closed.extend(listener.mapping);
-                }
-                _ if known.contains(&opening) => {}
-                // An app in its host's network has no other way to listen.
-                Opening::HostNetwork if earlier.is_empty() => {}
-                _ => return Err(refusal(spec, &opening)),
+            let is_chosen_by_agent = opening == Opening::AnyHostPort
+                || (opening == Opening::HostNetwork && keeps_network);
+            let can_be_closed = is_chosen_by_agent && spec.pod.is_none() && !has_lost_rules;
+            if can_be_closed && (is_restarted || !known.contains(&opening)) {
+                closed.push(listener.place);
+            } else if !known.contains(&opening) {
+                return Err(refusal(spec, &opening));
             }
         }
-    }
-    for index in closed {
-        if let Some(container) = &mut Arc::make_mut(spec).container {
-            container.port_mappings[index].labels.insert(PRIVATE.to_owned(), "true".to_owned());
+        if let Some(route) = route_around_first_login(spec, stored, of_users, position) {
+            return Err(refusal(spec, &Opening::Route(route.to_owned())));
         }
+    }
+    for place in closed {
+        place.make_private(Arc::make_mut(spec));
     }
     Ok(())
 }
 
 /// The ports to which the rules lead that are `chosen`.
-fn ports_of(spec: &RunSpec, chosen: impl Fn(&Rule) -> bool) -> Vec<Port> {
-    let (ports, rules) = (Port::all(spec), spec.routes.iter().filter(|rule| chosen(rule)));
-    rules.filter_map(|rule| ports.get(spec.position_of(rule)?).copied()).collect()
+fn ports_of(spec: &RunSpec, of_users: &UserRoutes, chosen: impl Fn(&Rule) -> bool) -> Vec<Port> {
+    let (ports, rules) = (Port::all(spec), spec.routes.iter().chain(of_users.rules()));
+    let positions = rules.filter(|rule| chosen(rule)).filter_map(|rule| spec.position_of(rule));
+    positions.filter_map(|position| ports.get(position).copied()).collect()
+}
+
+/// An open route that is older than the protection of the app's domains. Later ones are open only on request.
+fn route_around_first_login<'a>(
+    spec: &RunSpec,
+    stored: Option<&RunSpec>,
+    of_users: &'a UserRoutes,
+    position: usize,
+) -> Option<&'a str> {
+    if stored.is_some_and(|old| old.routes.iter().any(Rule::is_protected)) {
+        return None;
+    }
+    let rules = spec.routes.iter().filter(|rule| spec.position_of(rule) == Some(position));
+    rules.filter(|rule| rule.is_protected()).find_map(|rule| of_users.around(spec, rule))
 }
 
 fn refusal(spec: &RunSpec, opening: &Opening) -> ApiError {
@@ -101,6 +133,9 @@ fn refusal(spec: &RunSpec, opening: &Opening) -> ApiError {
             "Don't publish it (--publish-rm, or `expose` in place of `ports`)".to_owned()
         }
         Opening::AnyHostPort | Opening::HostNetwork => format!("Give it the label {PRIVATE}=true"),
+        Opening::Route(name) => {
+            format!("Protect that route too (meros route update {name}), or remove it")
+        }
     };
     let why = format!(
         "{opening} would let everybody reach {} without the login or the allowed addresses of its domains. {remedy}, \
@@ -117,12 +152,25 @@ impl Port {
     }
 }
 
+impl Place {
+    fn make_private(self, spec: &mut RunSpec) {
+        let labels = match (self, &mut spec.container) {
+            (Self::Definition(index), _) => &mut spec.ports[index].labels,
+            (Self::Mapping(index), Some(container)) => &mut container.port_mappings[index].labels,
+            (Self::Mapping(_), None) => return,
+        };
+        labels.insert(PRIVATE.to_owned(), "true".to_owned());
+    }
+}
+
 impl<'a> Listener<'a> {
     fn all(spec: &'a RunSpec) -> Vec<Self> {
         let mut all = Vec::new();
-        for definition in spec.ports.iter().filter(|port| port.protocol != Protocol::Udp) {
+        let definitions = spec.ports.iter().enumerate();
+        for (index, definition) in definitions.filter(|(_, port)| port.protocol != Protocol::Udp) {
             let (port, labels) = (Port::Position(all.len()), &definition.labels);
-            all.push(Self { port, labels, at_agent: Some(Opening::HostNetwork), mapping: None });
+            let at_agent = Some(Opening::HostNetwork);
+            all.push(Self { port, labels, at_agent, place: Place::Definition(index) });
         }
         let mappings = spec.port_mappings().iter().enumerate();
         for (index, mapping) in mappings.filter(|(_, mapping)| mapping.protocol != Protocol::Udp) {
@@ -134,7 +182,12 @@ impl<'a> Listener<'a> {
                 0 => Opening::AnyHostPort,
                 number => Opening::FixedHostPort(number),
             });
-            all.push(Self { port, labels: &mapping.labels, at_agent, mapping: Some(index) });
+            all.push(Self {
+                port,
+                labels: &mapping.labels,
+                at_agent,
+                place: Place::Mapping(index),
+            });
         }
         all
     }
@@ -167,6 +220,7 @@ impl fmt::Display for Opening {
             Self::FixedHostPort(number) => write!(f, "the host port {number}"),
             Self::AnyHostPort => f.write_str("its host port"),
             Self::HostNetwork => f.write_str("its port in the host's network"),
+            Self::Route(name) => write!(f, "the route {name}"),
         }
     }
 }

@@ -38,8 +38,7 @@ pub fn apply(port: &mut Port, key: &str, value: &str) -> Result<(), String> {
         (AFFINITY, "client" | "none") => port.client_affinity = value == "client",
         (AFFINITY, _) => return Err("must be client or none".to_owned()),
         (PREFER_LOCAL, "true" | "false") => port.prefer_local = value == "true",
-        // The task's agent reads it, before the task has an endpoint.
-        (PRIVATE, "true" | "false") => {}
+        (PRIVATE, "true" | "false") => port.private = Some(value == "true"),
         (PREFER_LOCAL | PRIVATE, _) => return Err("must be true or false".to_owned()),
         // DC/OS ignores what it can't read, and so definitions contain such labels.
         _ if is_virtual_address(key) && port.virtual_addresses.len() < ITEMS_MAX => {

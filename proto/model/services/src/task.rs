@@ -21,6 +21,11 @@ pub fn safe_app_of(task: &str) -> Option<&str> {
     task.rsplit_once(".instance-").map(|(app, _)| app)
 }
 
+/// Whether gateways can use a port. Frameworks also write `http` and the like.
+pub fn is_tcp(port: &Port) -> bool {
+    !matches!(&*port.protocol, "udp" | "sctp")
+}
+
 /// What is known of a task in TASK_RUNNING.
 #[derive(Debug, Clone, Copy)]
 pub struct RunningTask<'a> {

@@ -6,7 +6,7 @@
 use meros_draft::json::{items, text};
 use meros_objects::Kind;
 use meros_proto::labels::{
-    AUTOSCALE, DISRUPTION_BUDGET, GLOBAL, IMAGE, ORDERED, PLACEMENT, ROLLOUT, ROUTES,
+    AUTOSCALE, DISRUPTION_BUDGET, FORMER_ROUTES, GLOBAL, IMAGE, ORDERED, PLACEMENT, ROLLOUT, ROUTES,
 };
 use serde_json::{Value, json};
 
@@ -24,8 +24,10 @@ const FIELDS_IN_LABELS: [(&str, &str); 7] = [
 /// Of an app or pod, from the shortest to the complete one.
 pub(super) fn forms_of_app(definition: Value) -> Vec<Value> {
     let mut complete = without(definition, &["version", "versionInfo"]);
-    // Marathon keeps the digest of an unchanged image, and another cluster has other ones.
-    complete.get_mut("labels").and_then(Value::as_object_mut).map(|labels| labels.remove(IMAGE));
+    // Marathon writes these itself, and another cluster has other digests of images.
+    if let Some(labels) = complete.get_mut("labels").and_then(Value::as_object_mut) {
+        labels.retain(|name, _| name != IMAGE && name != FORMER_ROUTES);
+    }
     let short = shortened(complete.clone(), &of_apps());
     let shorter = shortened(short.clone(), &by_surroundings(&complete));
     vec![with_fields(shorter.clone()), shorter, short, complete]

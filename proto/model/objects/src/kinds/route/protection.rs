@@ -216,6 +216,21 @@ impl Rule {
         }
     }
 
+    /// Whether the rules of another route to the same port serve everybody a part of the paths of this one.
+    pub fn is_opened_by(&self, others: &[Self]) -> bool {
+        let others = Entries::of(others);
+        let opens = |entries: &[Entry<'_>], path: &str| {
+            let served = entries.iter().filter(|entry| !entry.only_redirects());
+            let above = served.clone().filter(|entry| covers(entry.app_path(), path));
+            let below = served.filter(|entry| covers(path, entry.app_path()));
+            let mut all = above.max_by_key(|entry| entry.rank()).into_iter().chain(below);
+            all.any(|entry| !entry.rule.is_protected())
+        };
+        Entry::all_of(self, 0)
+            .filter(|own| !own.only_redirects())
+            .any(|own| others.0.values().any(|entries| opens(entries, own.app_path())))
+    }
+
     /// Reads and checks rules as users write them.
     ///
     /// # Errors
