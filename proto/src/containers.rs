@@ -14,6 +14,16 @@ pub const SEE_DOCTOR: &str = "(`meros doctor` checks the host)";
 /// The network that every agent's built-in runtime has, and that `container/bridge` means to Marathon.
 pub const DEFAULT_BRIDGE: &str = "mesos-bridge";
 
+/// A task that has this variable gets its image's `ENTRYPOINT` in it, as words for a shell.
+pub const ENTRYPOINT_VARIABLE: &str = "MEROS_IMAGE_ENTRYPOINT";
+
+/// The value of [`ENTRYPOINT_VARIABLE`]. Builders reset an inherited entrypoint with `[""]`.
+pub fn entrypoint_for_shell(entrypoint: &[String]) -> String {
+    let words = entrypoint.iter().map(String::as_str).filter(|_| entrypoint != [""]);
+    // No program could get a word with a NUL.
+    shlex::try_join(words).unwrap_or_default()
+}
+
 /// Selects a runtime: `ContainerInfo.type`, and the names in the agent's `--containerizers`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RuntimeKind {

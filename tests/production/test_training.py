@@ -85,6 +85,13 @@ class Training(WithMember):
             self.assertEqual(self.one.run("docker ps --format {{.Image}}").count("busybox"), 1)
             found = meros(self.one, f"job run --gpus 1 --image busybox -- sh -c 'cat /usr/lib64/libcuda.so.1; {IN_IMAGE}'")
             self.assertEqual(found.split(), ["driver", "nvidia1", "nvidiactl"])
+            self.one.run(f"docker load -i {IMAGES}/redis.tar")
+            self.pass_input_through_the_entrypoint(self.one)
+
+    def pass_input_through_the_entrypoint(self, host):
+        """That of the image puts `redis-server` before an option, and `-` reads the settings from the input."""
+        refusal = host.run(f"echo 'no such setting' | {MEROS} job run -i --image redis -- - 2>&1 || :")
+        self.assertRegex(refusal, "(?s)FATAL CONFIG FILE ERROR.*no such setting")
 
     def job(self, options, script):
         return self.laptop.run(f"{MEROS} job run {options} -- sh -c '{script}'").split()
@@ -94,6 +101,7 @@ class Training(WithMember):
             line = f"printf 'b\\na\\n' | {MEROS} job run -i {image} --workdir /etc -- sh -c 'sort; pwd; exit 3' || echo $?"
             self.assertEqual(self.laptop.run(line).split(), ["a", "b", "/etc", "3"])
             self.assertIn("/dev/pts/", self.laptop.run(f"script -qec '{MEROS} job run -it {image} -- tty' /dev/null </dev/null"))
+        self.pass_input_through_the_entrypoint(self.laptop)
         found = self.job("--image busybox --user 1234 --shm-size 100m --disk 10m", "id -u; df -k /dev/shm")
         self.assertLessEqual({"1234", "102400"}, set(found))
         saves = 'trap "echo saved; exit 0" TERM; sleep 99 & wait'

@@ -1,6 +1,7 @@
 //! Combines a task's command and environment with those of its image. Pure.
 
 use meros_images::ProcessConfig;
+use meros_proto::containers::{ENTRYPOINT_VARIABLE, entrypoint_for_shell};
 use meros_proto::v1;
 
 use super::isolators::{Container, hostname_of};
@@ -73,11 +74,13 @@ pub(super) fn environment(container: &Container<'_>, state: &State) -> Vec<(Stri
             .flatten()
             .filter_map(|it| it.split_once('='))
             .for_each(|(name, value)| set(name, value));
-        spec.command
-            .environment
-            .iter()
-            .flat_map(|it| &it.variables)
-            .for_each(|it| set(it.name(), it.value()));
+        let entrypoint = image.process.entrypoint.as_deref().unwrap_or_default();
+        for variable in spec.command.environment.iter().flat_map(|all| &all.variables) {
+            match variable.name() {
+                ENTRYPOINT_VARIABLE => set(ENTRYPOINT_VARIABLE, &entrypoint_for_shell(entrypoint)),
+                name => set(name, variable.value()),
+            }
+        }
         set("MESOS_SANDBOX", &sandbox);
     }
     if spec.runs_as_owner() && container.image.is_none() {

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use bollard::models::{ContainerCreateBody, ImageConfig};
 use meros_plugin_api::cluster_networks::GATE;
 use meros_plugin_api::container_runtime::ContainerLaunch;
+use meros_proto::containers::{ENTRYPOINT_VARIABLE, entrypoint_for_shell};
 
 use super::Container;
 use crate::daemon::Refusal;
@@ -38,10 +39,19 @@ impl Container {
     /// Creates the container. A member's is refused like any other if the daemon lacks the image.
     pub(super) async fn make(&self, request: &Request, is_member: bool) -> Result<(), Refusal> {
         let (daemon, mut request) = (&self.context.daemon, Cow::Borrowed(request));
-        if is_member {
+        let prefix = format!("{ENTRYPOINT_VARIABLE}=");
+        let asked = request.body.env.iter().flatten().position(|line| line.starts_with(&prefix));
+        if is_member || asked.is_some() {
             let name = request.body.image.as_deref().unwrap_or_default();
             let image = daemon.until_answered(|| daemon.image_config(name)).await?;
-            put_gate_first(&mut request.to_mut().body, image);
+            let body = &mut request.to_mut().body;
+            if let Some((lines, at)) = body.env.as_mut().zip(asked) {
+                let entrypoint = image.entrypoint.as_deref().unwrap_or_default();
+                lines[at] = prefix + &entrypoint_for_shell(entrypoint);
+            }
+            if is_member {
+                put_gate_first(body, image);
+            }
         }
         daemon.until_answered(|| daemon.create(&request)).await
     }

@@ -24,7 +24,7 @@ use meros_draft::{Draft, named_volumes, units};
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::session::Session;
+use super::session::{Session, replace_entrypoint};
 use super::{files, follow, job_path, parallel, run_path, title};
 use crate::exec::{ENTER, Streams};
 use crate::signals::interrupted_or_ended;
@@ -84,6 +84,9 @@ pub(super) struct Flags {
 
 #[derive(Debug, clap::Args)]
 struct Settings {
+    /// The command only holds the resources of a [`Session`].
+    #[arg(skip)]
+    is_session: bool,
     /// The new job's id. A named job is kept until it is removed
     #[arg(long, value_name = "ID", value_parser = super::job_id)]
     name: Option<String>,
@@ -195,8 +198,9 @@ fn variable(text: &str) -> Result<(String, String), &'static str> {
 
 pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Result<(), Failure> {
     let master = &Api::master(master_address);
-    let Flags { job, command, no_wait, token, json, interactive, tty, settings, .. } = flags;
+    let Flags { job, command, no_wait, token, json, interactive, tty, mut settings, .. } = flags;
     if interactive || tty {
+        settings.is_session = true;
         let session =
             Session::new(settings.image.is_some(), command, Streams { interactive, tty })?;
         let workdir = settings.workdir.clone().filter(|_| settings.image.is_none());
@@ -421,6 +425,9 @@ fn definition(
         let outputs = settings.output.iter().map(|it| it.strip_prefix("./").unwrap_or(it));
         (task["inputs"], task["outputs"]) = (inputs.into(), outputs.collect());
         task["keepLogs"] = json!(settings.keep_logs);
+    }
+    if settings.is_session && settings.image.is_some() {
+        replace_entrypoint(&mut task, command);
     }
     let shm_size = settings.shm_size.map(|mebibytes| format!("{}k", (mebibytes * 1024.0).ceil()));
     set_process(&mut task, settings.user, settings.workdir, shm_size);

@@ -2,6 +2,8 @@
 //!
 //! A task's own input never ends, and what it prints before a client attaches isn't shown. So the task only waits for
 //! the command's exit code at a named pipe, and exits with it. If the client goes away, the pipe closes without one.
+//!
+//! In an image, the task's shell replaces the `ENTRYPOINT`. The agent puts that into a variable, and the command follows it.
 
 use std::time::Duration;
 
@@ -10,7 +12,9 @@ use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::terminal::escape;
+use meros_proto::containers::ENTRYPOINT_VARIABLE;
 use meros_sdk::http::Method;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{follow, run_path};
@@ -23,6 +27,7 @@ trap 'again=1; kill "$pid" 2>/dev/null' TERM; again=1
 while [ "$again" ]; do again=; read code && break; done; sleep 1; exit "${code:-129}""#;
 /// The trap keeps signals from ending this shell before the command.
 const REPORT: &str = r#"p=$1; shift; until [ -p "$p" ]; do sleep 0.1; done; exec 9>"$p"; trap : INT QUIT TERM
+eval "set -- $MEROS_IMAGE_ENTRYPOINT \"\$@\""; unset MEROS_IMAGE_ENTRYPOINT
 sh -c 'echo $$ >&9; exec "$@" 9>&-' sh "$@"; code=$?; echo $code >&9; exit $code"#;
 /// For the run to end after its command.
 const END_WAIT: Duration = Duration::from_secs(5);
@@ -32,6 +37,13 @@ pub(super) struct Session {
     naming: &'static str,
     command: Vec<String>,
     streams: Streams,
+}
+
+/// Makes the `holder` of a session the whole command line of a task with an image.
+pub(super) fn replace_entrypoint(task: &mut Value, holder: &[String]) {
+    let parameter = json!({"key": "entrypoint", "value": holder[0]});
+    meros_draft::push(&mut task["docker"]["parameters"], parameter);
+    (task["args"], task["env"][ENTRYPOINT_VARIABLE]) = (json!(holder[1..]), json!(""));
 }
 
 impl Session {
