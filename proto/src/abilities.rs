@@ -45,6 +45,8 @@ pub enum Ability {
     Gpus,
     /// It supervises jobs, stores their outputs, and runs them as their owners. All agents do, but release 0.4.0 asks.
     Jobs,
+    /// One of its disks is nearly full at the moment, so tasks should prefer other agents.
+    DiskLow,
 }
 
 impl Ability {
@@ -69,6 +71,7 @@ impl Ability {
             Self::TrustedUsers => "trusted-users",
             Self::Gpus => "gpus",
             Self::Jobs => "jobs",
+            Self::DiskLow => "disk-low",
         }
     }
 

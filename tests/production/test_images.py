@@ -88,6 +88,8 @@ USER nobody
 CMD sleep 999
 """
 
+FILL_DISK = "fallocate -l $(($(df -B1 --output=avail /var/lib/meros | tail -1) - (40 << 20))) /var/lib/meros/full"
+
 
 def digest_of(content):
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
@@ -242,8 +244,13 @@ class Registry(WithMember):
         self.assertEqual(self.ask("POST", f"/v2/images/shop/any/blobs/uploads/?digest={digest_of(b'a')}", b"b")[0], 400)
         self.save_image("large.tar", os.urandom(101 << 20))
         self.assert_member_is_refused("image push large.tar large", "limit image-bytes")
+        self.three.run(FILL_DISK)
+        self.save_image("beside.tar", os.urandom(17 << 20))
+        self.member("image push beside.tar beside")
+        self.three.run("rm /var/lib/meros/full")
+        self.member("image remove beside")
         for host in (self.one, self.two):
-            host.run("fallocate -l $(($(df -B1 --output=avail /var/lib/meros | tail -1) - (40 << 20))) /var/lib/meros/full")
+            host.run(FILL_DISK)
         self.assertRegex(self.upload(b"new")[1], b"too few servers.*nearly full")
         self.member("secret create still-works </etc/hostname")
         for host in (self.one, self.two):

@@ -283,6 +283,7 @@ impl Core for Agent {
             }
             Input::DockerInventory(entries) => self.set_docker_inventory(entries, out),
             Input::CsiDrivers(entries) => self.set_csi_drivers(entries, out),
+            Input::DiskLow(is_low) => self.set_disk_low(is_low, out),
             Input::NetworkOutage(entry) => self.set_network_outage(entry, out),
             Input::LauncherLost { reason } => self.launcher_lost(now, reason, out),
             Input::Disk(room) => self.room_changed(room, out),

@@ -82,6 +82,8 @@ pub enum Input {
     NetworkOutage(Option<String>),
     /// The entries of that list for the CSI drivers that work.
     CsiDrivers(Vec<String>),
+    /// Whether one of the disks that tasks write to is nearly full has changed.
+    DiskLow(bool),
     /// The built-in runtime can neither start nor watch containers any more.
     LauncherLost {
         /// What is known of it.

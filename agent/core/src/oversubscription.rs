@@ -52,6 +52,11 @@ impl Agent {
         self.tell_use(out);
     }
 
+    pub(crate) fn set_disk_low(&mut self, is_low: bool, out: &mut Out) {
+        self.runtimes.is_disk_low = is_low;
+        self.tell_use(out);
+    }
+
     /// Tells the master what has changed of what the agent is good for.
     pub(crate) fn tell_use(&self, out: &mut Out) {
         // A registration that is under way said what held before it.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_proto::abilities::Ability;
 use meros_proto::containers::{Capabilities, Feature, RuntimeKind};
 
 use crate::needs::{Needs, unsupported};
@@ -23,6 +24,8 @@ pub(crate) struct Runtimes {
     pub(crate) network_outage: Option<String>,
     /// Likewise, those of the CSI drivers.
     pub(crate) csi_drivers: Vec<String>,
+    /// One of the disks that tasks write to is nearly full.
+    pub(crate) is_disk_low: bool,
 }
 
 impl Runtimes {
@@ -37,6 +40,7 @@ impl Runtimes {
             docker_inventory: Vec::new(),
             network_outage: None,
             csi_drivers: Vec::new(),
+            is_disk_low: false,
         }
     }
 
@@ -47,7 +51,8 @@ impl Runtimes {
     /// The entries of the agent's list of runtimes that change while it runs. The link has one field for them.
     pub(crate) fn changing_entries(&self) -> Vec<String> {
         let others = self.network_outage.iter().chain(&self.docker_inventory);
-        others.chain(&self.csi_drivers).cloned().collect()
+        let of_disks = self.is_disk_low.then(|| Ability::DiskLow.name().to_owned());
+        of_disks.into_iter().chain(others.chain(&self.csi_drivers).cloned()).collect()
     }
 
     pub(crate) fn add(&mut self, kind: RuntimeKind) {

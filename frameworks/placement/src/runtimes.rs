@@ -34,6 +34,7 @@ pub struct Runtimes {
     has_gpus: bool,
     has_daemon: bool,
     is_daemon_down: bool,
+    is_disk_low: bool,
     architecture: Option<String>,
     /// Why it lacks images.
     obstacle: Option<String>,
@@ -102,6 +103,7 @@ impl Runtimes {
             has_gpus: has(Ability::Gpus.name()),
             has_daemon: has(Ability::Docker.name()),
             is_daemon_down: has(DOCKER_DOWN),
+            is_disk_low: has(Ability::DiskLow.name()),
             architecture: value(Ability::Arch),
             obstacle: value(Ability::Obstacle),
             lacking: list(Ability::Lacks).unwrap_or_default(),
@@ -116,6 +118,11 @@ impl Runtimes {
             trusted_users: list(Ability::TrustedUsers),
             default_user: None,
         })
+    }
+
+    /// Whether one of its disks is nearly full.
+    pub fn is_disk_low(&self) -> bool {
+        self.is_disk_low
     }
 
     /// Whether Docker containers run in a daemon there, and not in the built-in runtime.

@@ -48,6 +48,12 @@ impl Files {
         TempPath::try_from_path(self.partial_path(&uuid::Uuid::new_v4().to_string()))
     }
 
+    /// Whether so many more bytes fit on its disk. Blocks.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        let work_dir = self.folder.parent().unwrap_or(&self.folder);
+        File::open(work_dir).and_then(|folder| check_room(&folder, bytes)).is_ok()
+    }
+
     /// A master without blobs has no folder for them.
     pub(crate) fn make_folders(&self) -> io::Result<()> {
         let (whole, partial) = (self.folder.join("sha256"), self.folder.join("partial"));

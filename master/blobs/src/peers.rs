@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use warp::reply::Response;
 
 use crate::download::Download;
-use crate::partial::body_of;
+use crate::partial::{Body, body_of};
 use crate::store::key_of;
 use crate::{BlobError, Blobs, Digest};
 
@@ -77,6 +77,40 @@ impl Blobs {
         let membership = membership.borrow();
         let voters = membership.votes.values().filter(|votes| **votes).count();
         membership.addresses.iter().take(voters).cloned().collect()
+    }
+
+    /// Another voter, and probably not the same one each time.
+    pub(crate) fn random_peer(&self) -> Option<String> {
+        let voters = Some(self.voters()).filter(|voters| voters.len() > 1)?;
+        let others = voters.into_iter().filter(|address| *address != self.address);
+        others.min_by_key(|_| uuid::Uuid::new_v4())
+    }
+
+    /// Has another master store a blob that this one has no room for. If that fails, the caller can try again.
+    pub(crate) async fn upload_to(
+        &self,
+        address: &str,
+        namespace: &str,
+        digest: &Digest,
+        body: Body,
+    ) -> Result<(), BlobError> {
+        let failed = |why: String| {
+            BlobError::Unavailable(format!(
+                "this server's disk is nearly full, and {address}: {why}"
+            ))
+        };
+        let path = format!("/v2/images/{namespace}/any/blobs/uploads/?digest={digest}");
+        let body = StreamBody::new(body.map_ok(Frame::data).map_err(Into::into));
+        let request = http::Request::post(path).body(BodyExt::boxed_unsync(body));
+        let request = request.map_err(|error| failed(error.to_string()))?;
+        let answer = self.client.send(&Peer::Role(Party::Master), address, request).await;
+        match answer.map_err(|error| failed(error.to_string()))?.status() {
+            StatusCode::CREATED => Ok(()),
+            StatusCode::FORBIDDEN => Err(BlobError::Denied(format!(
+                "the namespace {namespace} may not store more; `meros image prune` may make room"
+            ))),
+            other => Err(failed(format!("it has answered {other}"))),
+        }
     }
 
     /// Returns once a majority of voters has stored a blob that this master has. The other copies go on.

@@ -80,14 +80,20 @@ impl Blobs {
         self.guard.permits(caller, action, object).then_some(()).ok_or_else(refusal)
     }
 
-    /// Stores a whole blob for a namespace.
+    /// Stores a whole blob of about so many `bytes` for a namespace. Without room for it, another master does that.
     pub async fn import(
         self: &Arc<Self>,
         namespace: &str,
         digest: &Digest,
+        bytes: u64,
         pieces: impl Stream<Item = Result<Bytes, hyper::Error>> + Send + 'static,
     ) -> Result<(), BlobError> {
-        self.store(namespace, digest, body_of(pieces), Blob::default()).await
+        let (files, body) = (self.files.clone(), body_of(pieces));
+        let has_room = spawn_blocking(move || files.has_room_for(bytes)).await?;
+        match self.random_peer().filter(|_| !has_room) {
+            Some(address) => self.upload_to(&address, namespace, digest, body).await,
+            None => self.store(namespace, digest, body, Blob::default()).await,
+        }
     }
 
     /// The same with the spec of a manifest.

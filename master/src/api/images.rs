@@ -107,7 +107,8 @@ async fn import(api: &Api, mut request: Request) -> Result<Response, BlobError> 
             answer.status()
         )));
     }
-    api.blobs.import(&namespace, &digest, role::pieces(answer.into_body())).await?;
+    let bytes = hyper::body::Body::size_hint(answer.body()).lower();
+    api.blobs.import(&namespace, &digest, bytes, role::pieces(answer.into_body())).await?;
     Ok(respond::empty(StatusCode::NO_CONTENT))
 }
 

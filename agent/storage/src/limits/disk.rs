@@ -83,6 +83,7 @@ impl DiskWatch {
     pub async fn run(self) -> Option<()> {
         let mut counter = Counter::default();
         let (started, mut forecast) = (Instant::now(), Forecast::default());
+        let mut was_low = false;
         loop {
             // Before the view, which may lack the containers that start after it.
             let writers = self.limits.lock().gates.writers();
@@ -110,6 +111,10 @@ impl DiskWatch {
             let took = began.elapsed();
             let filling = forecast.judge(started.elapsed(), &outcome.count.disks);
             self.publish(&outcome, &policy, counter.describe_disks(&filling));
+            let is_low = outcome.count.disks.values().any(Disk::is_nearly_full);
+            if std::mem::replace(&mut was_low, is_low) != is_low {
+                self.core.send(Input::DiskLow(is_low)).await.ok()?;
+            }
             self.end_writers(&outcome, &mut counter).await;
             self.update_gates(&outcome, &view, &writers);
             if self.settings.enforced {

@@ -1,4 +1,4 @@
-//! Prefers agents on which a job hasn't failed.
+//! Prefers agents on which a job hasn't failed, and whose disks aren't nearly full.
 //!
 //! Offers come one by one, so a run passes over the others for a moment, and then takes any agent.
 //! Nothing of this is stored.
@@ -78,7 +78,9 @@ impl Batch {
         let last = retried.and_then(|index| run.ended[0].iter().rfind(|it| it.index == index));
         let failed_on = (last.filter(|it| it.state == AttemptState::Failed))
             .and_then(|it| it.place.as_ref()?.agent.parse().ok());
-        let agents = self.avoidance.choose(&run.info.spec.id, failed_on, self.mono());
+        let mut agents = self.avoidance.choose(&run.info.spec.id, failed_on, self.mono());
+        let with_low_disks = self.agent_feed.with_low_disks().into_iter().flatten();
+        agents.extend(with_low_disks.take(AVOIDED_MAX).cloned());
         // The wait isn't extended, or an array with many failures would never get these agents.
         if !agents.is_empty() && !self.avoidance.avoided.contains_key(&id) {
             self.avoidance.avoided.insert(id, agents.into_iter().collect());

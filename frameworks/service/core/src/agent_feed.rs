@@ -89,6 +89,7 @@ pub struct AgentFeed {
     has_new_runtimes: bool,
     absent: Arc<BTreeSet<AgentId>>,
     with_gpus: BTreeSet<AgentId>,
+    with_low_disks: BTreeSet<AgentId>,
     /// Of all agents. The runtimes of each have it.
     cni_networks: Arc<BTreeSet<String>>,
 }
@@ -161,6 +162,11 @@ impl AgentFeed {
         &self.with_gpus
     }
 
+    /// The agents that tasks should use last, because a disk is nearly full. There are none if all have such a disk.
+    pub fn with_low_disks(&self) -> Option<&BTreeSet<AgentId>> {
+        Some(&self.with_low_disks).filter(|low| !low.is_empty() && low.len() < self.present())
+    }
+
     /// Adds what only the feed says to an agent from an offer or a list.
     pub fn complete(&self, agent: &mut Agent) {
         let known = self.get(&agent.id).and_then(|known| known.agent.as_ref());
@@ -210,6 +216,11 @@ impl AgentFeed {
         match known.as_ref().is_some_and(|it| !it.total.gpus().is_zero()) {
             true => self.with_gpus.insert(id.clone()),
             false => self.with_gpus.remove(&id),
+        };
+        let runtimes = known.as_ref().and_then(|known| known.agent.as_ref()?.runtimes.as_deref());
+        match runtimes.is_some_and(Runtimes::is_disk_low) {
+            true => self.with_low_disks.insert(id.clone()),
+            false => self.with_low_disks.remove(&id),
         };
         let is_absent = known.as_ref().is_some_and(|it| it.state.is_absent());
         if is_absent != self.absent.contains(&id) {

@@ -283,11 +283,11 @@ impl Marathon {
         candidate: &Candidate,
         agent: &Agent,
     ) -> Rank {
-        // Failures weigh more than all preferences together.
-        let keeps_failing = self.keeps_failing_on(now, &candidate.spec, &agent.id);
+        // Failures and a nearly full disk weigh more than all preferences together.
+        let is_last = self.uses_last(now, &candidate.spec, &agent.id);
         let missed = locations.missed(&self.instances, &candidate.relations, agent);
         Rank {
-            penalty: usize::from(keeps_failing) * (AFFINITIES_MAX + 1) + missed,
+            penalty: usize::from(is_last) * (AFFINITIES_MAX + 1) + missed,
             instances: self.instances_on(&candidate.spec, &agent.id),
         }
     }

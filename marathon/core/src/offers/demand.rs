@@ -122,7 +122,7 @@ impl Marathon {
             && self.instances.of_agent(agent, &spec.id).next().is_some();
         !spec.global
             && !spec.has_named_volumes()
-            && (joins_others || self.keeps_failing_on(now, spec, agent))
+            && (joins_others || self.uses_last(now, spec, agent))
     }
 
     /// Sends what has changed in this round.

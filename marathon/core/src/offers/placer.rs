@@ -95,8 +95,11 @@ impl Placer {
 }
 
 impl Marathon {
-    /// Whether tasks of `spec` keep failing on an agent, so that it is used last.
-    pub(crate) fn keeps_failing_on(&self, now: Now, spec: &RunSpec, agent: &AgentId) -> bool {
+    /// Whether `spec` takes an agent only if no other has room: a disk is nearly full there, or its tasks keep failing.
+    pub(crate) fn uses_last(&self, now: Now, spec: &RunSpec, agent: &AgentId) -> bool {
+        if self.agents.with_low_disks().is_some_and(|low| low.contains(agent)) {
+            return true;
+        }
         self.placer.failed.get(&spec.id).is_some_and(|(config, failed)| {
             let agents = match self.agents.is_complete() {
                 true => self.placer.active_agents(),

@@ -232,6 +232,22 @@ fn an_agent_on_which_an_app_keeps_failing_is_used_last() {
 }
 
 #[test]
+fn an_agent_with_a_nearly_full_disk_is_used_last() {
+    for (features, counts) in [
+        (["commands disk-low", "commands", "commands"], [0, 3, 3]),
+        (["commands disk-low"; 3], [2, 2, 2]),
+    ] {
+        let mut world = World::with_feed(1, 3);
+        crate::runtimes::announce(&mut world, features);
+        world.deploy(&[app("/a", 6)]);
+        assert_eq!(world.counts("/a"), counts);
+        (1..3).for_each(|nth| world.master.leave(nth, "cpus:0.01;mem:1"));
+        world.deploy(&[app("/b", 1)]);
+        assert_eq!(world.counts("/b"), [1, 0, 0]);
+    }
+}
+
+#[test]
 fn an_app_that_fails_everywhere_stays_spread() {
     let mut world = World::with_feed(1, 3);
     world.put(app("/a", 3)).unwrap();

@@ -210,6 +210,30 @@ fn retries_prefer_agents_on_which_the_job_has_not_failed() {
 }
 
 #[test]
+fn new_runs_take_an_agent_with_a_nearly_full_disk_only_if_no_other_is_offered() {
+    let mut world = World::with(&[json!({})]);
+    let agents = [("full", "disk-low"), ("roomy", "images")].map(|(name, feature)| {
+        let features = ["commands", feature].map(str::to_owned);
+        let runtimes = meros_placement::Runtimes::parse(&features).map(Into::into);
+        let agent = meros_placement::Agent { runtimes, ..crate::world::agent(name) };
+        let (id, state, total) = (agent.id.clone(), AgentState::Active, Default::default());
+        (id, Some(KnownAgent { state, agent: Some(agent), total, is_host_dead: false }))
+    });
+    let changes =
+        AgentChanges { agents: agents.into(), begins_snapshot: true, ends_snapshot: true };
+    world.handle(Input::Master(MasterEvent::Extension(ExtensionEvent::Agents(changes))));
+    for (offered, taken) in [(&["full", "roomy"][..], "roomy"), (&["full"], "full")] {
+        world.offered = offered.iter().copied().collect();
+        for wait in 0..4 {
+            world.start("a");
+            world.pass(3 + wait);
+            assert_eq!(last_agent(&world), taken);
+            world.exit_all(0);
+        }
+    }
+}
+
+#[test]
 fn new_runs_avoid_an_agent_on_which_the_job_keeps_failing() {
     let mut world = World::with(&[json!({})]);
     world.offered = ["bad", "b", "c"].into();

@@ -403,6 +403,12 @@ impl Api {
         let _ = self.relay(Method::GET, self.role.probe_path(), &[], Bytes::new()).await;
     }
 
+    /// Sends further requests to another master, if there is one.
+    pub async fn turn_to_next_master(&self) {
+        self.learn_masters().await;
+        self.servers.rotate();
+    }
+
     async fn open(&self, request: &Request<'_>) -> Result<Streaming, Failure> {
         let answer = match self.servers.send(request).await {
             Ok(answer) => {

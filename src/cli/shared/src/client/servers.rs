@@ -131,6 +131,11 @@ impl Servers {
         }
     }
 
+    /// Tries the server that answered last after all others.
+    pub(crate) fn rotate(&self) {
+        self.bases.borrow_mut().rotate_left(1);
+    }
+
     /// The URL of the server that answered last.
     pub fn current(&self) -> String {
         self.bases.borrow()[0].clone()

@@ -2,6 +2,8 @@
 
 mod part;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::time::{Duration, Instant};
@@ -27,6 +29,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_mins(30);
 pub struct Blobs {
     pub master: Api,
     pub namespace: String,
+    /// The servers that have refused an upload for lack of room.
+    full: RefCell<BTreeSet<String>>,
 }
 
 /// How far an upload is.
@@ -44,7 +48,8 @@ impl Blobs {
             true => Failure::new("images, builds and the files of jobs need masters of Meros"),
             false => failure,
         })?;
-        Ok(Self { master: Api::master(master).without_timeout(), namespace: namespace.to_owned() })
+        let master = Api::master(master).without_timeout();
+        Ok(Self { master, namespace: namespace.to_owned(), full: RefCell::default() })
     }
 
     /// Sends a part unless the namespace has it. Returns whether it was sent.
@@ -139,7 +144,23 @@ impl Blobs {
         let asking =
             self.master.unless_silent(Box::pin(self.master.stream(method, path, headers, body)));
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, asking).await.ok().flatten();
-        answer.unwrap_or_else(|| Err(Failure::new("the server has stopped answering").unanswered()))
+        match answer {
+            None => Err(Failure::new("the server has stopped answering").unanswered()),
+            Some(Err(failure)) if failure.has_status(StatusCode::INSUFFICIENT_STORAGE) => {
+                Err(self.leave_full_server(failure).await)
+            }
+            Some(answer) => answer,
+        }
+    }
+
+    /// The refusal counts as an outage, after which a request is repeated, until each server has been tried.
+    async fn leave_full_server(&self, refusal: Failure) -> Failure {
+        self.full.borrow_mut().insert(self.master.address());
+        self.master.turn_to_next_master().await;
+        match self.full.borrow().contains(&self.master.address()) {
+            true => refusal,
+            false => refusal.unanswered(),
+        }
     }
 
     /// Any repository will do for a blob.
