@@ -100,9 +100,7 @@ impl Performer {
             }
             Effect::Forget(container) => {
                 self.preparations.release(&container);
-                if self.settings.image_volumes.release(&container) {
-                    self.cluster_volumes.note_destroyed();
-                }
+                self.settings.image_volumes.release(&container);
                 self.settings.networks.iter().for_each(|it| it.release(&container));
                 self.router.forget(container);
             }
@@ -110,9 +108,6 @@ impl Performer {
                 let volumes = &self.settings.image_volumes;
                 if let Err(error) = volumes.obey(&self.host.work_dir, &agent, &framework, &order) {
                     warn!(%error, "could not record whether the volumes of an image have to last");
-                }
-                if order.discard {
-                    self.cluster_volumes.note_destroyed();
                 }
             }
             Effect::Readiness { container, is_ready } => {

@@ -77,9 +77,20 @@ class State(Hosts):
     def by_deploy(self):
         def send(word):
             service = {"image": "redis", "environment": {"WORD": word}}
-            meros(self.one, f"deploy -f {self.write('deployed', {'services': {'db': service}})} {QUICK}")
+            notes = {**service, "image": "nginx", "volumes": ["./db.json:/app/db.json"]}
+            meros(self.one, f"deploy -f {self.write('deployed', {'services': {'db': service, 'notes': notes}})} {QUICK}")
 
-        self.keeps_a_key("deployed/db", send)
+        def append_and_send(word):
+            if word == "two":
+                eventually(self.one, f"{MEROS} exec deployed/notes -- sh -c 'echo written >> /app/db.json'")
+            send(word)
+
+        self.write("deployed", [], "db.json")
+        self.keeps_a_key("deployed/db", append_and_send)
+        both = "sh -c 'test $WORD = two && cat /app/db.json'"
+        self.assertEqual(eventually(self.one, f"{MEROS} exec deployed/notes -- {both}"), "[]written\n")
+        meros(self.one, "app remove deployed/notes --yes")
+        eventually(self.one, f"{MEROS} volume ls --removed | grep image-notes-deployed-app-db-json")
 
     def by_the_api(self):
         token = meros(self.one, "token create pipeline --policy cluster-admin").strip()

@@ -62,7 +62,7 @@ class Writers(Hosts):
             self.rename_a_service()
             self.member(f"app run --name shop/cache {QUICK} redis")
             stateless = "app update shop/cache --label MEROS_STATELESS=true --detach 2>&1"
-            self.assertIn("/shop/cache loses the files in a VOLUME", self.member(stateless))
+            self.assertIn("/shop/cache loses what it has written to a VOLUME", self.member(stateless))
             self.start_two_at_once_on_an_empty_volume()
 
     def mistype_the_image(self, app: str, image: str, token: str) -> None:
@@ -161,7 +161,12 @@ class Writers(Hosts):
         meros(one, "app suspend shop/db")
         one.run(f"echo hush | {MEROS} secret create word - --namespace shop")
         copy, accept = re.search(r"the volume data: stop its tasks, run `(.*)`, and then run `(.*)`", refusal).groups()
-        one.run(f'meros() {{ {MEROS} "$@"; }}; {copy} && {accept}')
+        one.run(f'meros() {{ {MEROS} "$@"; }}; {copy}')
+        one.run(f"echo hush | {MEROS} backup destination set vault /var/lib/saved --password-file -")
+        meros(one, "backup create nightly --to vault --volume data")
+        self.fails(accept.removeprefix("meros "), "nothing would save this one")
+        meros(one, "backup remove nightly")
+        meros(one, accept.removeprefix("meros "))
         self.assertIn("started", meros(one, "job run shop.report"))
         meros(one, adopt)
         meros(one, "app scale shop/db=1 --monitor 0s")

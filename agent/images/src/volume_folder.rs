@@ -8,11 +8,12 @@
 //! DIGEST/data     the files at the path with this digest, in the built-in runtime
 //! DIGEST.docker   the name of the daemon's volume for that path
 //! image-DIGEST    what containers of the image with this id have changed in it, with the label MEROS_KEEP_FILES
-//! sent-DIGEST     with that label, the writable copy of one version of sent files at one path
+//! sent-DIGEST     the writable copy of one version of sent files at one path. If it may hold data, `target` has that path
 //! ```
-//! It exists only if the image has a `VOLUME`, or the task has that label.
+//! It exists only if the image has a `VOLUME`, or the task has such a copy or that label.
 
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -20,12 +21,13 @@ use meros_proto::ids::ContainerId;
 use meros_runtime::private;
 use meros_runtime::whole_file::{replace, sync_folder};
 
-use crate::{Digest, Image, Seed};
+use crate::{Digest, Image, Seed, tree};
 
 const HOLDER: &str = "holder";
 const PATHS: &str = "paths";
 const OWNER: &str = "owner";
 const TRASH_AS: &str = "trash-as";
+const TARGET: &str = "target";
 const DOCKER: &str = "docker";
 /// How many of an image's volumes are kept. Each begins as a copy.
 pub const KEPT_VOLUMES_MAX: usize = 32;
@@ -116,7 +118,7 @@ impl VolumeFolder {
         Ok(data)
     }
 
-    /// The directories of the built-in runtime, each with its path. That of an earlier image's is empty.
+    /// The directories that may hold data, each with its path. That of an earlier image's `VOLUME` is empty.
     pub fn directories(&self) -> io::Result<Vec<(String, PathBuf)>> {
         let (paths, mut all) = (self.paths().unwrap_or_default(), Vec::new());
         for entry in fs::read_dir(&self.0)? {
@@ -125,6 +127,8 @@ impl VolumeFolder {
             let path = paths.iter().find(|path| *name_of(Path::new(path)) == *name);
             if data.is_dir() && name.as_encoded_bytes().iter().all(u8::is_ascii_hexdigit) {
                 all.push((path.cloned().unwrap_or_default(), data));
+            } else if let Ok(target) = fs::read_to_string(entry.path().join(TARGET)) {
+                all.push((target, entry.path()));
             }
         }
         Ok(all)
@@ -143,6 +147,23 @@ impl VolumeFolder {
         ))
     }
 
+    /// Records in a `copy` of sent files that it may hold data, and where containers have it.
+    pub fn mark_as_data(copy: &Path, target: &str) -> io::Result<()> {
+        fs::write(copy.join(TARGET), target)
+    }
+
+    /// Deletes the marked copies for `target` that no container has changed. They can be downloaded again.
+    pub fn delete_unchanged_copies(&self, target: &str) -> io::Result<()> {
+        for (_, copy) in self.directories()?.into_iter().filter(|(path, _)| path == target) {
+            let Ok(mark) = fs::metadata(copy.join(TARGET)) else { continue };
+            let mut entries = fs::read_dir(&copy)?.flatten();
+            if !entries.any(|entry| has_changed(&entry.path(), change_time(&mark))) {
+                tree::remove(&copy)?;
+            }
+        }
+        Ok(())
+    }
+
     /// The name of the daemon's volume for `path`. It is on record before the daemon hears of it.
     pub fn docker_volume(&self, container: &ContainerId, path: &Path) -> io::Result<String> {
         let file = self.0.join(name_of(path)).with_extension(DOCKER);
@@ -152,13 +173,35 @@ impl VolumeFolder {
         fs::read_to_string(file)
     }
 
-    /// All such names.
+    /// The path at which its holder has the daemon's volume with this name. That of an earlier image's is empty.
+    pub fn path_of_docker_volume(&self, name: &str) -> String {
+        let mut paths = self.paths().unwrap_or_default().into_iter();
+        paths.find(|path| name.ends_with(&name_of(Path::new(path)))).unwrap_or_default()
+    }
+
+    /// The names of all its volumes in the daemon.
     pub fn docker_volumes(&self) -> io::Result<Vec<String>> {
         let all: Vec<_> =
             fs::read_dir(&self.0)?.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
         let files = all.into_iter().filter(|it| it.extension().is_some_and(|it| it == DOCKER));
         files.map(fs::read_to_string).collect()
     }
+}
+
+/// Unlike the time of modification, no program can set it.
+fn change_time(metadata: &fs::Metadata) -> (i64, i64) {
+    (metadata.ctime(), metadata.ctime_nsec())
+}
+
+/// Whether anything at or below `path` has changed after that time, or can't be read.
+fn has_changed(path: &Path, since: (i64, i64)) -> bool {
+    let Ok(metadata) = fs::symlink_metadata(path) else { return true };
+    if change_time(&metadata) > since {
+        return true;
+    }
+    let is_changed =
+        |entry: io::Result<fs::DirEntry>| entry.map_or(true, |it| has_changed(&it.path(), since));
+    metadata.is_dir() && fs::read_dir(path).map_or(true, |mut entries| entries.any(is_changed))
 }
 
 fn name_of(path: &Path) -> String {
@@ -168,6 +211,26 @@ fn name_of(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_copy_of_sent_files_that_a_container_has_changed_outlasts_its_version() {
+        let top = tempfile::tempdir().unwrap();
+        let folder = VolumeFolder(top.path().to_owned());
+        let copies = [("one", "/db"), ("two", "/db"), ("one", "/other")].map(|(digest, target)| {
+            let copy = folder.copy_of_sent(digest, target);
+            fs::create_dir_all(copy.join("content")).unwrap();
+            fs::write(copy.join("content/rows"), "sent").unwrap();
+            VolumeFolder::mark_as_data(&copy, target).unwrap();
+            copy
+        });
+        let marked = change_time(&fs::metadata(copies[0].join(TARGET)).unwrap());
+        // The clock of files has steps.
+        while !has_changed(&copies[0].join("content"), marked) {
+            fs::write(copies[0].join("content/rows"), "written").unwrap();
+        }
+        folder.delete_unchanged_copies("/db").unwrap();
+        assert_eq!(copies.map(|copy| copy.exists()), [true, false, true]);
+    }
 
     #[test]
     fn the_stored_sample_names_its_holder_and_keeps_its_volume_for_the_next() {

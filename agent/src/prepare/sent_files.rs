@@ -2,7 +2,8 @@
 //! merges them into one of its volumes.
 //!
 //! The copies are outside the sandbox, where a task could replace one with a link that a Docker daemon would follow.
-//! A container that keeps its own files keeps its writable copies with them.
+//! A copy that may hold data goes to the next task of the instance, as do all writable ones of a container that keeps
+//! its own files.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -56,7 +57,7 @@ impl Hook for FileCopies {
                     merged.await.map_err(failed)?;
                     continue;
                 }
-                let copied = match job.spec.folder_for_own_files().filter(|_| !sent.read_only) {
+                let copied = match folder_for_copy(&sent, &job.spec) {
                     Some(folder) => self.kept_copy(&sent, place, folder, &job.spec, stop).await,
                     None => self.copy(&sent, place, self.owner(&job.spec), stop).await,
                 };
@@ -139,11 +140,17 @@ impl FileCopies {
         let (kept, container) =
             (folder.copy_of_sent(&sent.digest, &sent.target), spec.container.clone());
         let top = kept.join(SentFiles::TOP);
-        spawn_blocking(move || folder.take(&container)).await??;
+        let same = folder.clone();
+        spawn_blocking(move || same.take(&container)).await??;
         if !kept.try_exists()? {
             self.copy(sent, place.clone(), self.owner(spec), stop).await?;
+            let target = sent.may_hold_data().then(|| sent.target.clone());
             // After a loss of power, the copy is whole or missing.
             spawn_blocking(move || {
+                if let Some(target) = target {
+                    folder.delete_unchanged_copies(&target)?;
+                    VolumeFolder::mark_as_data(&place, &target)?;
+                }
                 rustix::fs::syncfs(File::open(&place)?)?;
                 fs::rename(place, kept)
             })
@@ -168,6 +175,14 @@ impl FileCopies {
         let archive =
             stop.run_until_cancelled(archive).await.ok_or(io::ErrorKind::Interrupted)??;
         spawn_blocking(move || unpack(archive, &place, owner)).await?
+    }
+}
+
+/// Where the container's successor finds its copy. `None`: the copy ends with the container.
+fn folder_for_copy(sent: &SentFiles, spec: &LaunchSpec) -> Option<VolumeFolder> {
+    match sent.may_hold_data() {
+        true => spec.image_volumes.clone().map(VolumeFolder),
+        false => spec.folder_for_own_files().filter(|_| !sent.read_only),
     }
 }
 

@@ -152,7 +152,8 @@ impl Features {
         upkeep.spawn_until_stop("CSI", Arc::clone(volumes).serve_csi(core.clone()));
         let tending = Arc::clone(volumes).run(leader.clone(), host.hostname.clone(), core.clone());
         upkeep.spawn_until_stop("volumes", tending);
-        let deleting = image_volumes.clone().run(config.gc.delay, runtimes.clone());
+        let deleting =
+            image_volumes.clone().run(config.gc.delay, runtimes.clone(), Arc::clone(volumes));
         upkeep.spawn_until_stop("image volumes", deleting);
         let meter = Meter::new(
             self.containerizer.clone(),

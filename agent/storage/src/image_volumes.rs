@@ -12,6 +12,8 @@
 //! Invariant: a folder has at most one container, and is deleted only after it has had none and no owner for a while in
 //! this life of the agent. So the time in which a host is off doesn't count.
 
+mod removal;
+
 use std::collections::HashSet;
 use std::collections::hash_map::{Entry, HashMap};
 use std::path::{Path, PathBuf};
@@ -19,22 +21,23 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
-use meros_agent_base::sandbox::look::aside;
-use meros_agent_base::sandbox::{paths, removed_volumes};
+use meros_agent_base::sandbox::paths;
 use meros_agent_base::work_dir;
 use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_containers::runtimes::Runtimes;
 use meros_agent_core::effect::Launch;
-use meros_images::{Digest, VolumeFolder, tree};
-use meros_proto::containers::RuntimeKind;
+use meros_images::{Digest, VolumeFolder};
 use meros_proto::extension::KeepVolumes;
 use meros_proto::ids::{AgentId, ContainerId, FrameworkId};
 use meros_proto::labels::IMAGE_VOLUMES;
 use meros_proto::v1;
 use meros_runtime::sync::lock;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, warn};
+
+use self::removal::delete;
+use crate::volumes::Volumes;
 
 /// How long a folder waits for its next container.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
@@ -58,7 +61,7 @@ struct Folders {
     idle_since: HashMap<PathBuf, Instant>,
     /// The folder of each owner.
     owned: HashMap<String, PathBuf>,
-    /// Those that go to the trash as soon as their container has ended, instead of when they expire.
+    /// Those that go to the trash, and are deleted, as soon as their container has ended.
     discarded: HashSet<PathBuf>,
 }
 
@@ -146,6 +149,7 @@ impl ImageVolumes {
                 };
                 VolumeFolder(path.clone()).set_owner(Some(&owner))?;
                 folders.idle_since.remove(&path);
+                folders.discarded.remove(&path);
                 folders.owned.insert(owner, path);
             }
             (Some(path), false) => {
@@ -153,14 +157,10 @@ impl ImageVolumes {
                 let folder = VolumeFolder(path.clone());
                 folder.set_trash_name(&order.role, &order.label)?;
                 folder.set_owner(None)?;
-                if folders.holders.contains_key(&path) {
-                    folders.discarded.extend(order.discard.then_some(path));
-                    return Ok(());
-                }
-                folders.idle_since.insert(path, Instant::now());
-                self.released.notify_one();
-                if order.discard {
-                    discard(&folder)?;
+                folders.discarded.extend(order.discard.then(|| path.clone()));
+                if !folders.holders.contains_key(&path) {
+                    folders.idle_since.insert(path, Instant::now());
+                    self.released.notify_one();
                 }
             }
             (Some(_), true) | (None, false) => {}
@@ -200,32 +200,30 @@ impl ImageVolumes {
         lock(&self.folders).held.get(container).cloned()
     }
 
-    /// A container's end is on record. Returns whether its files were discarded.
-    pub fn release(&self, container: &ContainerId) -> bool {
+    /// A container's end is on record.
+    pub fn release(&self, container: &ContainerId) {
         let mut folders = lock(&self.folders);
-        let Some(path) = folders.held.remove(container) else { return false };
+        let Some(path) = folders.held.remove(container) else { return };
         folders.holders.remove(&path);
-        let is_discarded = folders.discarded.remove(&path);
-        if is_discarded && let Err(error) = discard(&VolumeFolder(path.clone())) {
-            warn!(%error, ?path, "could not put the volumes of an image into the trash");
-        }
         if path.exists() && expires(&path) {
             folders.idle_since.insert(path, Instant::now());
             self.released.notify_one();
         }
-        is_discarded
     }
 
     /// Deletes the folders whose time is up, until it is dropped. `gc_delay` can shorten that time.
-    pub async fn run(self, gc_delay: Duration, runtimes: Runtimes) {
+    pub async fn run(self, gc_delay: Duration, runtimes: Runtimes, trash: Arc<Volumes>) {
         let kept_for = gc_delay.min(KEPT_FOR);
         loop {
             let oldest = lock(&self.folders).idle_since.values().min().copied();
+            let released = self.released.notified();
             match oldest {
-                Some(since) => sleep_until(since + kept_for + PAUSE).await,
-                None => self.released.notified().await,
+                Some(since) => drop(timeout_at(since + kept_for, released).await),
+                None => released.await,
             }
+            sleep(PAUSE).await;
             self.delete_idle(kept_for, &runtimes).await;
+            trash.note_destroyed();
         }
     }
 
@@ -251,8 +249,12 @@ impl ImageVolumes {
 
     /// Renames a folder whose time is up, so that no container gets a part of it. Its time begins again, for a retry.
     fn withdraw(&self, path: &Path, kept_for: Duration) -> Option<PathBuf> {
-        let idle_since = &mut lock(&self.folders).idle_since;
-        *idle_since.get_mut(path).filter(|it| it.elapsed() >= kept_for)? = Instant::now();
+        let Folders { idle_since, discarded, .. } = &mut *lock(&self.folders);
+        let since = idle_since.get_mut(path)?;
+        if !discarded.remove(path) && since.elapsed() < kept_for {
+            return None;
+        }
+        *since = Instant::now();
         let withdrawn = path.with_file_name(format!("deleted-{:032x}", rand::random::<u128>()));
         if let Err(error) = fs::rename(path, &withdrawn) {
             match error.kind() {
@@ -267,34 +269,9 @@ impl ImageVolumes {
     }
 }
 
-/// Moves the directories of a folder that had to last towards the trash. A label ends with its task's name.
-fn discard(folder: &VolumeFolder) -> io::Result<()> {
-    let (Some((role, label)), Some(work_dir)) = (folder.trash_name(), folder.0.ancestors().nth(2))
-    else {
-        return Ok(());
-    };
-    let task = label.rsplit(' ').next().unwrap_or_default();
-    for (mount_point, directory) in folder.directories()? {
-        removed_volumes::take(work_dir, &role, &format!("image-{task}-{mount_point}"), &directory)?;
-    }
-    Ok(())
-}
-
 /// A folder whose owner can't be read has to last too.
 fn expires(path: &Path) -> bool {
     matches!(VolumeFolder(path.to_owned()).owner(), Ok(None))
-}
-
-async fn delete(path: &Path, runtimes: &Runtimes) -> Result<(), String> {
-    let folder = VolumeFolder(path.to_owned());
-    for name in folder.docker_volumes().map_err(|it| it.to_string())? {
-        let daemon = runtimes.get(RuntimeKind::Docker).and_then(|it| it.volumes());
-        daemon.ok_or("this agent doesn't use Docker")?.remove_volume(&name).await?;
-    }
-    let removed =
-        aside("image volumes", move || discard(&folder).and_then(|()| tree::remove(&folder.0)))
-            .await;
-    removed.ok_or("no thread could be started")?.map_err(|it| it.to_string())
 }
 
 #[cfg(test)]
@@ -333,20 +310,5 @@ mod tests {
         assert!(is_idle(&volumes));
         volumes.obey(work_dir, agent, framework, &order(true)).unwrap();
         assert!(!is_idle(&volumes));
-    }
-
-    #[test]
-    fn only_a_folder_that_had_to_last_has_volumes_for_the_trash() {
-        let work_dir = tempfile::tempdir().unwrap();
-        let folder = VolumeFolder(work_dir.path().join(work_dir::IMAGE_VOLUMES).join("folder"));
-        fs::create_dir_all(folder.0.join("0a/data/orders")).unwrap();
-        discard(&folder).unwrap();
-        assert_eq!(removed_volumes::waiting(work_dir.path()), []);
-
-        folder.set_trash_name("shop", "instance 1 db").unwrap();
-        discard(&folder).unwrap();
-        let [removed] = &removed_volumes::waiting(work_dir.path())[..] else { panic!("one waits") };
-        assert_eq!([&removed.role, &removed.name], ["shop", "image-db"]);
-        assert!(removed.path.join("orders").exists());
     }
 }

@@ -145,10 +145,10 @@ pub(super) fn warn_of_lost_files(reply: Reply, done: &ChangeDone) -> Reply {
     done.empty_starts.iter().take(WARNINGS_MAX).fold(reply, |reply, start| {
         let warning = match start {
             EmptyStart::ImageVolume { app } => format!(
-                "{app} loses the files in a VOLUME of its image with this change"
+                "{app} loses what it has written to a VOLUME of its image or to a mounted file with this change"
             ),
             EmptyStart::RemovedState { app } => format!(
-                "{app} has data in a VOLUME of its image, which goes with it; `meros volume ls --removed` lists what stays in the trash for a day"
+                "{app} has data outside named volumes, which goes with it; `meros volume ls --removed` lists what stays in the trash for a day"
             ),
             EmptyStart::OwnFiles { app } => format!("{app} gets new containers, without what the present ones have written outside volumes"),
             EmptyStart::LeftDatabase { app, volume } => format!("{app} goes on without its database, which stays in the volume {volume}"),

@@ -6,9 +6,10 @@ use std::time::Duration;
 use meros_master_secrets::Secrets;
 use meros_master_volumes::csi;
 use meros_master_volumes::lifecycle::{begin, order_deletion};
+use meros_objects::kinds::backup::Backup;
 use meros_objects::kinds::volume::{TRASH_SECONDS, Volume};
 use meros_objects::kinds::volume_deletion::VolumeDeletion;
-use meros_objects::{Key, Kind, Object, Spec};
+use meros_objects::{Key, Kind, Object, Spec, Table};
 use meros_proto::ids::AgentId;
 
 use super::{Controller, Later, ObjectError, Transaction};
@@ -25,9 +26,12 @@ impl Controller for Volumes {
 
     fn prepare_put<'a>(&'a self, new: &mut Object) -> Later<'a, Option<super::Completion<'a>>> {
         let settings = meros_master_volumes::writers::Settings::take_from(new);
-        let apply: super::Completion<'a> = Box::new(move |_, new| {
+        let apply: super::Completion<'a> = Box::new(move |transaction, new| {
+            let known = new.volume_status().replaces;
             settings.apply(new);
-            Ok(())
+            let mut added = new.volume_status().replaces;
+            added.retain(|id| !known.contains(id));
+            added.iter().try_for_each(|id| check_backup_follows(transaction.table, &new.key, id))
         });
         Box::pin(std::future::ready(Ok(Some(apply))))
     }
@@ -89,6 +93,24 @@ impl Controller for Volumes {
 
     fn remove(&self, transaction: &mut Transaction<'_>, old: &Object) -> Result<(), ObjectError> {
         order_deletion(transaction, old, TRASH_SECONDS)
+    }
+}
+
+/// A backup would go on saving the volume with the id `replaced`, while apps write to `new` in another namespace.
+fn check_backup_follows(table: &Table, new: &Key, replaced: &str) -> Result<(), ObjectError> {
+    let backup_of = |volume: &Key| {
+        let mut all = table.list(Backup::KIND.name, Some(&volume.namespace));
+        all.find(|backup| backup.backup().is_some_and(|spec| spec.covers(&volume.name)))
+    };
+    let mut volumes = table.list(Volume::KIND.name, None);
+    let old = volumes.find(|volume| volume.volume_status().identity() == replaced);
+    match old.and_then(|old| backup_of(&old.key)).filter(|_| backup_of(new).is_none()) {
+        None => Ok(()),
+        Some(backup) => Err(ObjectError::Conflict(format!(
+            "the {} saves the earlier volume, and nothing would save this one: first run `meros backup create {} \
+             --namespace {} --volume {}`, or take the earlier volume out of its backup",
+            backup.key, backup.key.name, new.namespace, new.name
+        ))),
     }
 }
 

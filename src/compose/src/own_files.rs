@@ -1,6 +1,6 @@
 //! Whether what a service writes outside its volumes outlasts a restart, as it does under Docker Compose.
 //!
-//! A new service of `meros deploy` with one replica keeps its files. Several replicas can't have their data there, and
+//! A new service with one replica keeps its files. Several replicas can't have their data there, and
 //! Swarm keeps nothing. A running service stays as it is, so that neither scaling nor an unchanged file restarts it.
 
 use meros_draft::json::items;
@@ -20,9 +20,7 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     let is_new = !deployed.has_app(name);
     let keeps = match node.parse_at(KEY, switch)? {
         Some(chosen) => chosen,
-        None if is_new => {
-            deployed.sends_folders && defaults == Defaults::Compose && has_one_replica(node)?
-        }
+        None if is_new => defaults == Defaults::Compose && has_one_replica(node)?,
         None => deployed.keeping_files.contains(name),
     };
     if keeps {

@@ -78,6 +78,55 @@ async fn postgres_without_a_named_volume_has_its_table_after_a_crash() {
 }
 
 #[tokio::test]
+async fn the_state_of_a_removed_app_comes_back_from_the_trash_in_both_runtimes() {
+    let Some((roles, socket)) = with_docker(&["--anonymous-exec"]).await else { return };
+    docker(&socket, &["load", "--input", &roles.home.join("redis.tar")])
+        .expect("the daemon takes it");
+    let marathon = roles.marathon().await;
+    let succeeds = async |line: &str| {
+        until(line, async || {
+            let ended = roles.run(&marathon.address(), line).ended().await;
+            if ended.code == Some(0) { Ok(ended.stdout) } else { Err(ended.stderr) }
+        })
+        .await
+    };
+    for (id, kind) in [("own", "MESOS"), ("daemon", "DOCKER")] {
+        let mut app = json!({
+            "id": id, "cmd": "exec sleep 999", "taskKillGracePeriodSeconds": 0,
+            "container": {"type": kind, "docker": {"image": "redis"}},
+        });
+        deploy(&marathon.api, &app).await;
+        succeeds(&format!("exec {id} touch /data/order")).await;
+        succeeds(&format!("app remove {id} --yes")).await;
+        succeeds(&format!("volume reinstate image-{id}-data")).await;
+        let external = json!({"name": format!("image-{id}-data"), "provider": "meros"});
+        app["container"]["volumes"] =
+            json!([{"containerPath": "/data", "mode": "RW", "external": external}]);
+        deploy(&marathon.api, &app).await;
+        assert_eq!(succeeds(&format!("exec {id} ls /data")).await, "order\n", "{kind}");
+        succeeds(&format!("app remove {id} --yes")).await;
+        succeeds(&format!("volume remove image-{id}-data --yes")).await;
+    }
+
+    let pod = |name: &str| {
+        json!({"id": "/pod", "containers": [{
+            "name": name, "resources": {"cpus": 0.1, "mem": 64}, "image": {"kind": "DOCKER", "id": "redis"},
+            "exec": {"command": {"shell": "exec sleep 999"}}, "lifecycle": {"killGracePeriodSeconds": 0},
+        }]})
+    };
+    marathon.api.post("/v2/pods", &pod("db")).await.expect(201);
+    succeeds("exec pod touch /data/order").await;
+    let renamed = marathon.api.put("/v2/pods/pod?force=true", &pod("other")).await;
+    assert!(renamed.status == 422 && renamed.text.contains("container name db"), "{renamed:?}");
+    succeeds("pod remove pod --yes").await;
+    succeeds("volume reinstate image-db-data").await;
+    succeeds("volume remove image-db-data --yes").await;
+    empty_trash(&roles.master.api).await;
+    marathon.stop().await;
+    roles.stop().await;
+}
+
+#[tokio::test]
 async fn only_a_successor_gets_the_volumes_of_an_image_and_they_are_deleted_without_one() {
     let Some((mut roles, socket)) = with_docker(&[]).await else { return };
     let address = roles.master.api.address;

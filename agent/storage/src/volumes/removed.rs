@@ -16,7 +16,7 @@ use super::folder::{Folder, Name, Record};
 use super::state::Volumes;
 
 const REPORT_PAUSE: Duration = Duration::from_secs(2);
-/// Nobody announces the volumes of an image that have expired.
+/// Between attempts with a volume that couldn't be put into the trash.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Volumes {

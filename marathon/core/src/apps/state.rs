@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use meros_objects::kinds::volume::{Writer, expected_database};
-use meros_proto::labels::STATELESS;
+use meros_objects::kinds::volume::{SentFiles, Writer, expected_database};
+use meros_proto::docker_mounts::{Mount, MountKind, Volume};
+use meros_proto::labels::{FILES, STATELESS};
 
-use super::{RunSpec, VolumeSource};
+use super::{Parameter, RunSpec, VolumeSource};
 
 /// Nothing below these has to last, in a container or on a host.
 const SCRATCH: [&str; 6] = ["/tmp", "/run", "/var/run", "/var/tmp", "/var/log", "/var/cache"];
@@ -40,6 +41,24 @@ fn may_hold_data(host_path: &str) -> bool {
         && !OF_SYSTEM.iter().any(|top| path.starts_with(top))
 }
 
+/// Where an option of `docker run` mounts a writable host path that may hold data.
+fn host_data_of(Parameter { key, value }: &Parameter) -> Option<String> {
+    match key.as_str() {
+        "volume" => Volume::parse(value)
+            .ok()
+            .filter(|volume| {
+                !volume.is_read_only() && volume.host_path().is_some_and(may_hold_data)
+            })
+            .map(|volume| volume.target.to_owned()),
+        "mount" => Mount::parse(value)
+            .ok()
+            .filter(|mount| mount.kind == MountKind::Bind && mount.read_only != Some(true))
+            .filter(|mount| mount.source.as_deref().is_some_and(may_hold_data))
+            .map(|mount| mount.target),
+        _ => None,
+    }
+}
+
 impl RunSpec {
     /// Whether its instances have no state, whatever they write.
     pub(crate) fn is_stateless(&self) -> bool {
@@ -58,7 +77,7 @@ impl RunSpec {
     }
 
     /// Where its containers have the writable host paths that may hold data.
-    pub(crate) fn host_data(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn host_data(&self) -> impl Iterator<Item = String> {
         let of_app = self.volumes().iter().filter(|volume| {
             matches!(&volume.source, VolumeSource::Host(path) if may_hold_data(path))
                 && !volume.read_only
@@ -68,7 +87,16 @@ impl RunSpec {
         let of_pod = mounts
             .filter(|mount| !mount.read_only && mount.host.as_deref().is_some_and(may_hold_data));
         let all = of_app.map(|volume| &*volume.container_path);
-        all.chain(of_pod.map(|mount| &*mount.path)).filter(|path| !is_scratch(path))
+        let all = all.chain(of_pod.map(|mount| &*mount.path)).map(str::to_owned);
+        let parameters = self.docker().into_iter().flat_map(|docker| &docker.parameters);
+        all.chain(parameters.filter_map(host_data_of)).filter(|path| !is_scratch(path))
+    }
+
+    /// Whether its containers may write data to their copies of sent files.
+    pub(crate) fn has_sent_data(&self) -> bool {
+        let labels = self.tasks().filter_map(|task| task.labels.get(FILES));
+        let mut all = labels.flat_map(|label| SentFiles::parse_all(label).unwrap_or_default());
+        all.any(|sent| sent.may_hold_data() && !is_scratch(&sent.target))
     }
 
     /// Where its containers have a volume or a host path.

@@ -7,6 +7,7 @@ use meros_proto::ids::AgentId;
 use super::Draft;
 use crate::apps::RunSpec;
 use crate::output::{ChangeError, Violation};
+use crate::secrets::versions;
 use crate::state::Marathon;
 
 impl Marathon {
@@ -24,6 +25,7 @@ impl Marathon {
                 ("/instances", self.second_writer(root, old, new)),
                 ("/", old.and_then(|old| self.other_volume_in_update(old, new))),
                 ("/", old.and_then(|old| self.renamed_database(old, new))),
+                ("/", old.map_or_else(|| renumbered_volume(self, new), |_| None)),
                 ("/constraints", old.and_then(|old| self.excluded_home(old, new))),
             ];
             if let Some((path, why)) = faults.into_iter().find_map(|(path, why)| Some((path, why?)))
@@ -31,6 +33,7 @@ impl Marathon {
                 return Err(ChangeError::Invalid(vec![Violation::new(path, why)]));
             }
         }
+        validate_adoptions(self, draft)?;
         state::validate(self, draft)
     }
 
@@ -59,4 +62,32 @@ impl Marathon {
             })
         })
     }
+}
+
+/// Why a new app is refused whose data has a name with a number where it needs none, or the other way round.
+fn renumbered_volume(marathon: &Marathon, new: &RunSpec) -> Option<String> {
+    let (own, other) = if new.ordered.is_some() { (Some(0), None) } else { (None, Some(0)) };
+    let (app, namespace) = (&new.id, marathon.namespace_of(new));
+    new.named_volumes().find_map(|volume| {
+        let (to, from) = (volume.name_for(own), volume.name_for(other));
+        let is_missing = marathon.objects.table().volume(namespace, &to).is_none();
+        (is_missing && marathon.volume_facts.has_data(namespace, &from)).then(|| {
+            format!(
+                "{app} would start empty on the new volume {to}, although {from} has data: only the volumes of \
+                 ordered apps have numbers. Copy it with `meros volume export` and `import`. To start empty, \
+                 first run `meros volume create {to} --namespace {namespace}`"
+            )
+        })
+    })
+}
+
+/// Secrets and configs stay in their namespace, as volumes do.
+fn validate_adoptions(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeError> {
+    let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
+    let why = put.filter(|_| draft.undoes.is_none()).find_map(|new| {
+        let old = marathon.root.apps.get(&new.id).filter(|old| old.role != new.role)?;
+        versions::left_behind(marathon.objects.table(), old, new)
+    });
+    let violation = why.map(|why| Violation::new("/role", format!("can't be changed yet: {why}")));
+    violation.map_or(Ok(()), |violation| Err(ChangeError::Invalid(vec![violation])))
 }

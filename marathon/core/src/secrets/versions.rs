@@ -65,6 +65,19 @@ pub(crate) fn inherited(spec: &RunSpec, before: Option<&RunSpec>) -> Secrets {
     next
 }
 
+/// Why `new` could not start in its namespace: it lacks a secret or config that `old` has in another one.
+pub(crate) fn left_behind(table: &Table, old: &RunSpec, new: &RunSpec) -> Option<String> {
+    let from = table.namespace_of_role(&old.role);
+    let (_, missing) = followed(table, new).find(|(_, key)| {
+        let earlier = Key { namespace: from.to_owned(), ..key.clone() };
+        table.get(key).is_none() && table.get(&earlier).is_some()
+    })?;
+    let Key { kind, namespace, name } = missing;
+    Some(format!(
+        "its {kind} {name} is in the namespace {from}. First run `meros {kind} create {name} FILE --namespace {namespace}`"
+    ))
+}
+
 fn without_versions(spec: &RunSpec) -> Secrets {
     let (versions, skipped) = Default::default();
     Secrets { versions, skipped, ..spec.secrets.clone() }

@@ -1,4 +1,5 @@
-//! Keeps an instance with its *state*: the files in the `VOLUME`s of its image, and in its host paths.
+//! Keeps an instance with its *state*: the files in the `VOLUME`s of its image, in its host paths, and in its
+//! writable copies of sent files.
 //!
 //! Such an instance is *tied* to the agent on which its task has first run. Where another one would be replaced, it is
 //! stopped and scheduled again, like an instance with persistent volumes. So its tasks follow each other and have the
@@ -30,9 +31,10 @@ impl Instance {
         self.state_host.is_some()
     }
 
-    /// Whether the `VOLUME`s of its image have files that may have to last, and that `spec` would get.
+    /// Whether its agent keeps files for it that may have to last, and that `spec` would get.
     pub(crate) fn has_image_data(&self, spec: &RunSpec) -> bool {
         self.image_home.as_ref().is_some_and(|home| match &home.paths {
+            _ if spec.has_sent_data() => true,
             Some(paths) => paths.iter().any(|path| !spec.mounts_over(path)),
             // The agent keeps a folder for every task that asks to keep its files, also without a `VOLUME`.
             None => !spec.keeps_files(),
@@ -46,8 +48,7 @@ impl Instance {
 
     fn has_database(&self) -> bool {
         let paths = self.image_home.iter().flat_map(|home| home.paths.iter().flatten());
-        let mut paths = paths.map(String::as_str).chain(self.spec.host_data());
-        paths.any(|path| self.spec.has_database_at(path))
+        paths.cloned().chain(self.spec.host_data()).any(|path| self.spec.has_database_at(&path))
             || (self.has_image_data(&self.spec) && self.spec.has_database_image())
     }
 
@@ -100,7 +101,7 @@ pub(crate) fn review(marathon: &mut Marathon, now: Now, target: &RunSpec, out: &
         Some(_) => true,
         None => {
             target.has_database_image()
-                || target.host_data().any(|path| target.has_database_at(path))
+                || target.host_data().any(|path| target.has_database_at(&path))
         }
     };
     if !may_get_state && !has_any(marathon, &target.id) {

@@ -22,6 +22,7 @@ pub(crate) fn reported(task: &str) -> Option<String> {
     let paths = match task.strip_prefix(NAME)?.split('.').next()? {
         "-postgres" => "/var/lib/postgresql/data:/run/postgresql",
         "-cache" => "/tmp:/var/cache/notes",
+        "-sent" => "",
         // Agents of release 0.4.0 name no paths.
         "-unnamed" => "true",
         _ => "/data",

@@ -15,8 +15,9 @@ use serde_json::{Value, json};
 
 use crate::containers::docker;
 use crate::named_volumes::{why, with_volumes};
+use crate::secrets::{send, with_secret};
 use crate::space::{put_namespace, scale};
-use crate::world::{World, app, changed, id, task_of};
+use crate::world::{World, app, changed, id, put, task_of};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const START_FIRST: UpgradeStrategy =
@@ -322,6 +323,35 @@ fn a_renamed_database_is_refused_for_each_number_and_after_an_update_that_never_
     assert!(refusal(world.put(ordered("new"))).contains("volume create new-1 "));
 
     world.put(RunSpec { upgrade: START_FIRST, ..app("/db", 1) }).unwrap();
-    let forced = world.change(crate::world::put(mounting("new", "/data")), true);
+    let forced = world.change(put(mounting("new", "/data")), true);
     assert!(refusal(forced).contains("volume create new "));
+}
+
+#[test]
+fn an_app_that_is_created_again_with_or_without_numbers_does_not_start_empty() {
+    for (with_data, wanted, ordered) in
+        [("data", "data-0", Some(Ordered::default())), ("data-0", "data", None)]
+    {
+        let mut world = World::with_feed(1, 2);
+        put_volume(&mut world, ("default", with_data), json!({}));
+        let spec = RunSpec { ordered, ..with_volumes("/db", 1, &["data"]) };
+        assert!(refusal(world.put(spec.clone())).contains(&format!("volume create {wanted} ")));
+        put_volume(&mut world, ("default", wanted), json!({}));
+        world.put(spec).unwrap();
+    }
+}
+
+#[test]
+fn an_app_gets_a_role_in_another_namespace_only_with_its_secrets() {
+    let mut world = World::with_feed(1, 2);
+    put_namespace(&mut world, "shop", 1 << 20);
+    world.objects.store("pw");
+    world.run_for(MINUTE);
+    let spec = with_secret(app("/shop/db", 1), "pw");
+    send(&mut world, &put(spec.clone()), false).unwrap();
+    world.run_until_deployed();
+    let adopted = put(RunSpec { role: "shop".into(), ..spec });
+    let why = refusal(send(&mut world, &adopted, false));
+    assert!(why.contains("meros secret create pw FILE --namespace shop"), "{why}");
+    assert_eq!(world.running("/shop/db").len(), 1);
 }

@@ -11,6 +11,8 @@ mod moves;
 mod reference;
 mod restore;
 mod sent_files;
+
+pub mod known_paths;
 mod spec;
 mod status;
 mod workspace;

@@ -4,6 +4,8 @@ use meros_proto::image_name::sha256_digits;
 use meros_proto::labels::FILES;
 use serde::{Deserialize, Serialize};
 
+use crate::known_paths::{has_pages, has_settings};
+
 /// The most that one container mounts.
 const SENT_MOUNTS_MAX: usize = 64;
 
@@ -28,6 +30,11 @@ pub struct SentFiles {
 impl SentFiles {
     /// The name of what is mounted, in the archive.
     pub const TOP: &str = "content";
+
+    /// Whether a container may keep data in its copy, which the next task of its instance then needs.
+    pub fn may_hold_data(&self) -> bool {
+        !(self.read_only || self.merge || has_settings(&self.target) || has_pages(&self.target))
+    }
 
     /// Reads the label's value.
     ///

@@ -4,28 +4,11 @@ use std::path::{Component, Path, PathBuf};
 
 use meros_draft::builds::image_name;
 use meros_volumes::expected_database;
+use meros_volumes::known_paths::{has_pages, has_settings};
 
 use crate::node::{Node, normalised};
 use crate::project::Project;
 use crate::service_keys::{is_on_each_agent, name_and_tag, source_of};
-
-/// Images only read what is mounted there.
-const SETTINGS: [&str; 12] = [
-    "/docker-entrypoint-initdb.d",
-    "/docker-entrypoint.d",
-    "/etc/apache2",
-    "/etc/caddy",
-    "/etc/grafana",
-    "/etc/mysql",
-    "/etc/nginx/conf.d",
-    "/etc/nginx/sites-available",
-    "/etc/nginx/sites-enabled",
-    "/etc/nginx/templates",
-    "/etc/prometheus",
-    "/usr/local/etc",
-];
-/// Likewise.
-const PAGES: [&str; 2] = ["/usr/local/apache2/htdocs", "/usr/share/nginx/html"];
 
 pub(super) struct Bind<'a> {
     pub(super) service: &'a str,
@@ -44,12 +27,12 @@ pub(super) struct Bind<'a> {
 
 impl Bind<'_> {
     pub(super) fn is_for_settings(&self) -> bool {
-        SETTINGS.iter().any(|top| Path::new(self.target).starts_with(top))
+        has_settings(self.target)
     }
 
     /// Another service may generate them.
     pub(super) fn is_for_pages(&self) -> bool {
-        PAGES.iter().any(|top| Path::new(self.target).starts_with(top))
+        has_pages(self.target)
     }
 
     pub(super) fn may_write(&self) -> bool {

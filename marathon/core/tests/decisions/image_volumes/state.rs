@@ -1,11 +1,11 @@
-//! An instance keeps the files in its image's `VOLUME`s and in its host paths through every routine change.
+//! An instance keeps the files in its image's `VOLUME`s, its host paths and its sent files through every routine change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meros_marathon_core::Marathon;
 use meros_marathon_core::apps::{
-    Engine, Ordered, Rollout, RunSpec, UpgradeStrategy, Volume, VolumeSource,
+    Engine, Ordered, Parameter, Rollout, RunSpec, UpgradeStrategy, Volume, VolumeSource,
 };
 use meros_marathon_core::input::{Input, KillMode, KillTargets, RootChange};
 use meros_marathon_core::output::{Call, ChangeError, EmptyStart};
@@ -49,6 +49,22 @@ fn with_host_path(mut spec: RunSpec, host: &str, path: &str) -> RunSpec {
     let source = VolumeSource::Host(host.to_owned());
     let volume = Volume { container_path: path.to_owned(), read_only: false, source };
     spec.container.as_mut().unwrap().volumes.push(volume);
+    spec
+}
+
+fn with_parameter(key: &str, value: &str) -> RunSpec {
+    let mut spec = with_image("/with-path", "notes", 1);
+    if let Engine::Docker(docker) = &mut spec.container.as_mut().unwrap().engine {
+        docker.parameters.push(Parameter { key: key.to_owned(), value: value.to_owned() });
+    }
+    spec
+}
+
+fn with_sent_file(target: &str, is_read_only: bool) -> RunSpec {
+    let mut spec = with_image("/with-volume-sent", "notes", 1);
+    let digest = format!("sha256:{}", "0".repeat(64));
+    let sent = serde_json::json!([{"namespace": "default", "digest": digest, "target": target, "readOnly": is_read_only}]);
+    spec.labels.insert("MEROS_FILES".to_owned(), sent.to_string());
     spec
 }
 
@@ -233,7 +249,11 @@ const CHANGES: [(&str, Change); 14] = [
 #[test]
 fn each_routine_change_keeps_the_data_or_is_refused() {
     let programs = [("postgres", POSTGRES_DATA), ("redis", "/data"), ("notes", "/data")];
-    let mut specs = Vec::new();
+    let mut specs = vec![
+        with_sent_file("/app/db.json", false),
+        with_parameter("volume", "/srv/notes:/data"),
+        with_parameter("mount", "type=bind,src=/srv/notes,dst=/data"),
+    ];
     for (image, path) in programs {
         let places = [
             with_image(&format!("/with-volume-{image}"), image, 1),
@@ -277,6 +297,9 @@ fn replicas_temporary_files_and_stateless_apps_start_first_and_leave_a_drained_h
         with_host_path(plain.clone(), "/var/run/docker.sock", "/docker.sock"),
         with_host_path(plain, "/srv/logs", "/var/log/notes"),
         read_only,
+        with_parameter("volume", "/srv/site:/site:ro"),
+        with_sent_file("/app/db.json", true),
+        with_sent_file("/etc/nginx/nginx.conf", false),
     ] {
         let (wanted, mut case) = (spec.instances as usize, Case::new(spec.clone()));
         assert_eq!(case.update(changed(spec, 1)), 2 * wanted, "{:?}", case.spec);

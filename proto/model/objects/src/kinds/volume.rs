@@ -2,7 +2,7 @@
 
 pub use meros_volumes::{
     Cause, Conflict, CopyOrder, Discarded, DiskCopy, Found, History, Home, Ledger, Move, MoveOrder,
-    Named, Report, Status, Storage, TRASH_SECONDS, Volume,
+    Named, Report, SentFiles, Status, Storage, TRASH_SECONDS, Volume,
 };
 use serde::Deserialize;
 
