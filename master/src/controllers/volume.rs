@@ -100,16 +100,18 @@ impl Controller for Volumes {
 fn check_backup_follows(table: &Table, new: &Key, replaced: &str) -> Result<(), ObjectError> {
     let backup_of = |volume: &Key| {
         let mut all = table.list(Backup::KIND.name, Some(&volume.namespace));
-        all.find(|backup| backup.backup().is_some_and(|spec| spec.covers(&volume.name)))
+        let found =
+            all.find(|backup| backup.backup().is_some_and(|spec| spec.covers(&volume.name)));
+        found.map(|backup| backup.key.clone())
     };
     let mut volumes = table.list(Volume::KIND.name, None);
     let old = volumes.find(|volume| volume.volume_status().identity() == replaced);
     match old.and_then(|old| backup_of(&old.key)).filter(|_| backup_of(new).is_none()) {
         None => Ok(()),
         Some(backup) => Err(ObjectError::Conflict(format!(
-            "the {} saves the earlier volume, and nothing would save this one: first run `meros backup create {} \
+            "the {backup} saves the earlier volume, and nothing would save this one: first run `meros backup create {} \
              --namespace {} --volume {}`, or take the earlier volume out of its backup",
-            backup.key, backup.key.name, new.namespace, new.name
+            backup.name, new.namespace, new.name
         ))),
     }
 }

@@ -37,7 +37,8 @@ impl World {
     /// The number of an app's running instances on each agent.
     pub(crate) fn counts(&mut self, app: &str) -> Vec<usize> {
         let running = self.running(app);
-        let count = |agent: &Agent| running.iter().filter(|it| it.agent() == Some(agent)).count();
+        let hosts = Vec::from_iter(running.iter().filter_map(|instance| instance.agent()));
+        let count = |agent: &Agent| hosts.iter().filter(|host| host.id == agent.id).count();
         self.master.described().iter().map(count).collect()
     }
 

@@ -344,12 +344,12 @@ fn an_app_that_is_created_again_with_or_without_numbers_does_not_start_empty() {
 #[test]
 fn an_app_gets_a_role_in_another_namespace_only_with_its_secrets() {
     let mut world = World::with_feed(1, 2);
-    put_namespace(&mut world, "shop", 1 << 20);
     world.objects.store("pw");
     world.run_for(MINUTE);
     let spec = with_secret(app("/shop/db", 1), "pw");
     send(&mut world, &put(spec.clone()), false).unwrap();
     world.run_until_deployed();
+    put_namespace(&mut world, "shop", 1 << 20);
     let adopted = put(RunSpec { role: "shop".into(), ..spec });
     let why = refusal(send(&mut world, &adopted, false));
     assert!(why.contains("meros secret create pw FILE --namespace shop"), "{why}");
