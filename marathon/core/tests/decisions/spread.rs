@@ -241,9 +241,8 @@ fn an_agent_with_a_nearly_full_disk_is_used_last() {
         crate::runtimes::announce(&mut world, features);
         world.deploy(&[app("/a", 6)]);
         assert_eq!(world.counts("/a"), counts);
-        (1..3).for_each(|nth| world.master.leave(nth, "cpus:0.01;mem:1"));
-        world.deploy(&[app("/b", 1)]);
-        assert_eq!(world.counts("/b"), [1, 0, 0]);
+        world.deploy(&[RunSpec { cpus: 3.0, ..app("/large", 3) }]);
+        assert_eq!(world.counts("/large"), [1, 1, 1], "no other agent has room");
     }
 }
 
