@@ -69,6 +69,9 @@ impl Gate {
     pub const ENFORCED_QUOTAS: Self = Self::of_version_7("enforcement of quotas by default");
     /// Agents without `--container-log-max-size` rotate the output of tasks, which deletes its oldest part.
     pub const ROTATED_OUTPUT: Self = Self::of_version_7("rotation of tasks' output by default");
+    /// The masters keep the protected rules of an app that has lost its last domain.
+    pub const WITHDRAWN_ROUTES: Self =
+        Self::of_version_7("logins that outlast an app's last domain");
 
     /// Each gate is a public constant of this type, and is listed here.
     const ALL: &[Self] = &[
@@ -78,6 +81,7 @@ impl Gate {
         Self::DEAD_HOSTS,
         Self::ENFORCED_QUOTAS,
         Self::ROTATED_OUTPUT,
+        Self::WITHDRAWN_ROUTES,
     ];
 
     const fn of_version_7(description: &'static str) -> Self {

@@ -146,7 +146,7 @@ async fn a_database_that_was_left_out_of_its_group_is_not_lost_without_a_questio
         check(&typing(&dev, "n", line).await, 1, &[warning, "meros deployment rollback"]);
     }
     let page = dev.marathon.send(meros_sdk::http::Method::GET, "/ui/deployments", "").await.text;
-    assert!(page.contains("volumes of removed apps are deleted: /shop/db"), "{page}");
+    assert!(page.contains("volumes of removed apps go to the trash: /shop/db"), "{page}");
     check(&run(&dev, "app rollback shop/db").await, 1, &["meros deployment rollback"]);
     check(&run(&dev, "deployments rollback shop/db").await, 0, &["done"]);
     until_stored(&dev, "db-*", 2).await;

@@ -8,11 +8,12 @@
 //! DIGEST/data     the files at the path with this digest, in the built-in runtime
 //! DIGEST.docker   the name of the daemon's volume for that path
 //! image-DIGEST    what containers of the image with this id have changed in it, with the label MEROS_KEEP_FILES
-//! sent-DIGEST     the writable copy of one version of sent files at one path. If it may hold data, `target` has that path
+//! sent-DIGEST     the writable copy of one version of sent files at one path. If it may hold data, `target` has that path,
+//!                 and `original` the digest that a single file had at first
 //! ```
 //! It exists only if the image has a `VOLUME`, or the task has such a copy or that label.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -20,6 +21,7 @@ use std::{fs, io};
 use meros_proto::ids::ContainerId;
 use meros_runtime::private;
 use meros_runtime::whole_file::{replace, sync_folder};
+use ring::digest::{Context, SHA256};
 
 use crate::{Digest, Image, Seed, tree};
 
@@ -28,6 +30,7 @@ const PATHS: &str = "paths";
 const OWNER: &str = "owner";
 const TRASH_AS: &str = "trash-as";
 const TARGET: &str = "target";
+const ORIGINAL: &str = "original";
 const DOCKER: &str = "docker";
 /// How many of an image's volumes are kept. Each begins as a copy.
 pub const KEPT_VOLUMES_MAX: usize = 32;
@@ -147,9 +150,20 @@ impl VolumeFolder {
         ))
     }
 
-    /// Records in a `copy` of sent files that it may hold data, and where containers have it.
-    pub fn mark_as_data(copy: &Path, target: &str) -> io::Result<()> {
+    /// Records in a new `copy` of sent files that it may hold data, and where containers have it. `top` is in it.
+    pub fn mark_as_data(copy: &Path, top: &Path, target: &str) -> io::Result<()> {
+        if top.is_file() {
+            fs::write(copy.join(ORIGINAL), digest_of_file(top)?)?;
+        }
         fs::write(copy.join(TARGET), target)
+    }
+
+    /// An earlier copy for `target` that began with the same bytes as the marked `copy`, as before a `chmod`.
+    pub fn copy_of_same_file(&self, copy: &Path, target: &str) -> io::Result<Option<PathBuf>> {
+        let original = |copy: &Path| fs::read(copy.join(ORIGINAL)).ok();
+        let Some(wanted) = original(copy) else { return Ok(None) };
+        let mut all = self.directories()?.into_iter().filter(|(path, _)| path == target);
+        Ok(all.find(|(_, other)| original(other).as_ref() == Some(&wanted)).map(|found| found.1))
     }
 
     /// Deletes the marked copies for `target` that no container has changed. They can be downloaded again.
@@ -188,6 +202,16 @@ impl VolumeFolder {
     }
 }
 
+fn digest_of_file(path: &Path) -> io::Result<String> {
+    let (mut file, mut hash) = (BufReader::new(fs::File::open(path)?), Context::new(&SHA256));
+    while let bytes @ [_, ..] = file.fill_buf()? {
+        hash.update(bytes);
+        let count = bytes.len();
+        file.consume(count);
+    }
+    Ok(hex::encode(hash.finish()))
+}
+
 /// Unlike the time of modification, no program can set it.
 fn change_time(metadata: &fs::Metadata) -> (i64, i64) {
     (metadata.ctime(), metadata.ctime_nsec())
@@ -220,7 +244,7 @@ mod tests {
             let copy = folder.copy_of_sent(digest, target);
             fs::create_dir_all(copy.join("content")).unwrap();
             fs::write(copy.join("content/rows"), "sent").unwrap();
-            VolumeFolder::mark_as_data(&copy, target).unwrap();
+            VolumeFolder::mark_as_data(&copy, &copy.join("content"), target).unwrap();
             copy
         });
         let marked = change_time(&fs::metadata(copies[0].join(TARGET)).unwrap());

@@ -145,16 +145,7 @@ impl FileCopies {
         if !kept.try_exists()? {
             self.copy(sent, place.clone(), self.owner(spec), stop).await?;
             let target = sent.may_hold_data().then(|| sent.target.clone());
-            // After a loss of power, the copy is whole or missing.
-            spawn_blocking(move || {
-                if let Some(target) = target {
-                    folder.delete_unchanged_copies(&target)?;
-                    VolumeFolder::mark_as_data(&place, &target)?;
-                }
-                rustix::fs::syncfs(File::open(&place)?)?;
-                fs::rename(place, kept)
-            })
-            .await??;
+            spawn_blocking(move || keep(&folder, &place, &kept, target.as_deref())).await??;
         }
         Ok(top)
     }
@@ -184,6 +175,23 @@ fn folder_for_copy(sent: &SentFiles, spec: &LaunchSpec) -> Option<VolumeFolder> 
         true => spec.image_volumes.clone().map(VolumeFolder),
         false => spec.folder_for_own_files().filter(|_| !sent.read_only),
     }
+}
+
+/// Moves the new copy at `place` to `kept`. `target` is where containers have it, if it may hold data.
+fn keep(folder: &VolumeFolder, place: &Path, kept: &Path, target: Option<&str>) -> io::Result<()> {
+    if let Some(target) = target {
+        let top = place.join(SentFiles::TOP);
+        folder.delete_unchanged_copies(target)?;
+        VolumeFolder::mark_as_data(place, &top, target)?;
+        // A file that differs only in its mode replaces nothing that the app has written.
+        if let Some(earlier) = folder.copy_of_same_file(place, target)? {
+            fs::set_permissions(earlier.join(SentFiles::TOP), top.metadata()?.permissions())?;
+            return fs::rename(earlier, kept);
+        }
+    }
+    // After a loss of power, the copy is whole or missing.
+    rustix::fs::syncfs(File::open(place)?)?;
+    fs::rename(place, kept)
 }
 
 fn unpack(archive: File, place: &Path, owner: Option<u32>) -> io::Result<PathBuf> {

@@ -93,6 +93,10 @@ pub enum EmptyStart {
     ImageVolume { app: PathId },
     /// It is removed, and has state in such a `VOLUME`.
     RemovedState { app: PathId },
+    /// It gets another version of the sent file at `path`, or none that it may write to.
+    SentFile { app: PathId, path: String },
+    /// Its one instance has state, and becomes one of several that have none.
+    Replicas { app: PathId },
     /// All its instances end, and with them the files that they have kept over restarts.
     OwnFiles { app: PathId },
     /// A volume that doesn't exist takes the place of one with data.

@@ -150,6 +150,12 @@ pub(super) fn warn_of_lost_files(reply: Reply, done: &ChangeDone) -> Reply {
             EmptyStart::RemovedState { app } => format!(
                 "{app} has data outside named volumes, which goes with it; `meros volume ls --removed` lists what stays in the trash for a day"
             ),
+            EmptyStart::SentFile { app, path } => format!(
+                "{app} no longer has what it has written to {path} if you have changed that file or its mount; `meros app rollback {app}` gets it back"
+            ),
+            EmptyStart::Replicas { app } => format!(
+                "{app} has data outside named volumes, which replicas neither share nor keep through a restart; an hour after that it goes to the trash"
+            ),
             EmptyStart::OwnFiles { app } => format!("{app} gets new containers, without what the present ones have written outside volumes"),
             EmptyStart::LeftDatabase { app, volume } => format!("{app} goes on without its database, which stays in the volume {volume}"),
             EmptyStart::MovedDatabase { app, volume } => format!(

@@ -31,9 +31,7 @@ pub(super) async fn check(api: &Api, view: &View, change: &RootChange) -> Result
         added.extend(published_ports(spec).difference(&before).map(|port| (spec, *port)));
     }
     let objects = &api.term.objects;
-    if added.is_empty()
-        || objects.read(|it| it.table().list(Route::KIND.name, None).next().is_none())
-    {
+    if added.is_empty() || objects.read(|it| served_routes(it.table()).next().is_none()) {
         return Ok(());
     }
     let open = timeout(MASTER_TIMEOUT, api.term.master.gateway_ports()).await.ok().flatten();
@@ -69,11 +67,16 @@ fn numbers_in(port_labels: &BTreeMap<String, String>) -> Vec<u16> {
     port.published_ports.into_iter().filter_map(|number| number.try_into().ok()).collect()
 }
 
+fn served_routes(table: &Table) -> impl Iterator<Item = &meros_objects::Object> {
+    let all = table.list(Route::KIND.name, None).map(AsRef::as_ref);
+    all.filter(|object| object.spec::<Route>().is_some_and(|route| !route.withdrawn))
+}
+
 /// Of other namespaces, an app with this `role` learns only the number of domains, unless it is in `default`.
 fn describe_domains(table: &Table, role: &str) -> String {
     let namespace = table.namespace_of_role(role);
     let (mut all, mut visible) = (BTreeSet::new(), BTreeSet::new());
-    for object in table.list(Route::KIND.name, None) {
+    for object in served_routes(table) {
         let route: Route = object.spec().unwrap_or_default();
         all.extend(route.domains().cloned());
         if namespace == DEFAULT_NAMESPACE || namespace == object.key.namespace {

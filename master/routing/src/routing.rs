@@ -80,8 +80,8 @@ impl Routing {
             Event::All(all) => return self.replace_objects(all),
         };
         if key.kind == Route::KIND.name {
-            return self
-                .set_route(key, object.and_then(|it| Some((it.created.clone(), it.spec()?))));
+            let route = object.and_then(|it| Some((it.created.clone(), it.spec::<Route>()?)));
+            return self.set_route(key, route.filter(|(_, spec)| !spec.withdrawn));
         }
         let comes_or_goes = self.objects.get(key).is_some() != object.is_some();
         Arc::make_mut(&mut self.objects).apply(event);

@@ -184,13 +184,16 @@ async fn a_site_asks_for_its_password_after_ordinary_changes() {
     apply(json!([{"domains": ["a.test"]}])).await;
     site.admin("route create older --domain old.test --to wiki").await;
     site.ends(None, "app update wiki --domain-passwords users", 1, "the route older").await;
-    let protect_older = "route update older --domain old.test --to wiki --passwords users";
+    let protect_older = "route update older --passwords users";
     site.ends(None, protect_older, 1, "--domain-open-port=false").await;
     site.admin("route remove older").await;
     site.admin("app update wiki --domain-passwords users --monitor 0s").await;
     answers("http://a.test", "401").await;
     site.admin("app update wiki --domain-rm a.test").await;
     answers("http://a.test", "404").await;
+    site.admin("route create between --domain between.test --to wiki").await;
+    is_protected("http://between.test").await;
+    site.admin("route remove between").await;
     site.admin("app update wiki --domain a.test").await;
     is_protected("http://a.test").await;
     apply(json!([{"domains": ["a.test", "b.test"]}])).await;

@@ -92,11 +92,11 @@ impl RunSpec {
         all.chain(parameters.filter_map(host_data_of)).filter(|path| !is_scratch(path))
     }
 
-    /// Whether its containers may write data to their copies of sent files.
-    pub(crate) fn has_sent_data(&self) -> bool {
+    /// The sent files to whose copies its containers may write data.
+    pub(crate) fn sent_data(&self) -> impl Iterator<Item = SentFiles> {
         let labels = self.tasks().filter_map(|task| task.labels.get(FILES));
-        let mut all = labels.flat_map(|label| SentFiles::parse_all(label).unwrap_or_default());
-        all.any(|sent| sent.may_hold_data() && !is_scratch(&sent.target))
+        let all = labels.flat_map(|label| SentFiles::parse_all(label).unwrap_or_default());
+        all.filter(|sent| sent.may_hold_data() && !is_scratch(&sent.target))
     }
 
     /// Where its containers have a volume or a host path.

@@ -9,6 +9,7 @@ use crate::deployment::Plan;
 use crate::instances::Instance;
 use crate::output::EmptyStart;
 use crate::state::Marathon;
+use crate::volumes::state;
 
 /// The variables that tell a database where in its volume its files are.
 const DATA_DIRECTORIES: [&str; 2] = ["PGDATA", "ETCD_DATA_DIR"];
@@ -40,12 +41,16 @@ impl Marathon {
                 && self.instances.of(app).filter(|it| it.image_home.is_some()).any(loses_files)
             {
                 let app = app.clone();
-                match old.keeps_files() {
+                match old.keeps_files() && !state::has_any(self, &app) {
                     // Under Docker, too, a changed service is a new container.
                     true if old.config_differs(new) => {}
                     true => found.push(EmptyStart::OwnFiles { app }),
                     false => found.push(EmptyStart::ImageVolume { app }),
                 }
+            }
+            let stateful = self.instances.of(app).find(|instance| has_data(instance));
+            if let Some(instance) = stateful.filter(|_| !new.is_stateless()) {
+                found.extend(left_state(instance, old, new));
             }
             found.extend(self.lost_mounts(old, new));
         }
@@ -134,6 +139,15 @@ impl Marathon {
     fn database_in(&self, spec: &RunSpec, volume: &str) -> Option<&str> {
         self.volume_facts.limit(self.namespace_of(spec), volume)?.database.as_deref()
     }
+}
+
+/// What an instance with state stops using, or no longer has to keep, when `new` follows `old`.
+fn left_state(instance: &Instance, old: &RunSpec, new: &RunSpec) -> Vec<EmptyStart> {
+    let app = || new.id.clone();
+    let replaced = old.sent_data().filter(|sent| new.sent_data().all(|other| other != *sent));
+    let replaced = replaced.map(|sent| EmptyStart::SentFile { app: app(), path: sent.target });
+    let becomes_replica = instance.counts_state_under(old) && !instance.counts_state_under(new);
+    replaced.chain(becomes_replica.then(|| EmptyStart::Replicas { app: app() })).collect()
 }
 
 fn mounts(spec: &RunSpec, number: Option<u32>) -> Vec<Mount<'_>> {

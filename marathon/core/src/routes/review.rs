@@ -4,6 +4,7 @@ use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::route::{Backend, Canary, Route};
 use meros_objects::{Event, Key, Spec};
+use meros_proto::cluster_version::Gate;
 use meros_proto::time::Now;
 use meros_service_core::ObjectEvent;
 
@@ -61,7 +62,14 @@ impl Marathon {
     }
 
     fn route_of(&self, target: &RunSpec) -> Option<Route> {
-        let rules = Some(target.gateway_rules()).filter(|it| !it.is_empty())?;
+        let mut rules = target.gateway_rules();
+        let withdrawn = rules.is_empty();
+        if withdrawn {
+            let version = self.objects.table().cluster_version();
+            let routes =
+                target.former_rules().filter(|_| version.allows(Gate::WITHDRAWN_ROUTES))?;
+            rules = RunSpec { routes, ..target.clone() }.gateway_rules();
+        }
         let owner = self.config.framework_name.clone();
         let backend = Backend {
             framework: owner.clone(),
@@ -70,7 +78,7 @@ impl Marathon {
             starts_on_demand: target.active_autoscale().is_some_and(|it| it.min == 0),
             ..Backend::default()
         };
-        Some(Route { owner, rules, backends: vec![backend] })
+        Some(Route { owner, rules, backends: vec![backend], withdrawn })
     }
 }
 

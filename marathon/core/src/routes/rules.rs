@@ -2,6 +2,8 @@
 
 use meros_objects::kinds::route::Rule;
 use meros_placement::HostPort;
+use meros_proto::labels::FORMER_ROUTES;
+use serde_json::Value;
 
 use super::haproxy;
 use crate::apps::{Protocol, RunSpec};
@@ -10,7 +12,15 @@ use crate::ports::PortRequest;
 impl RunSpec {
     /// A quick test that most apps without rules fail.
     pub(crate) fn may_have_rules(&self) -> bool {
-        !self.routes.is_empty() || haproxy::labels(self).any(|it| it.0.ends_with("_VHOST"))
+        !self.routes.is_empty()
+            || self.labels.contains_key(FORMER_ROUTES)
+            || haproxy::labels(self).any(|it| it.0.ends_with("_VHOST"))
+    }
+
+    /// The protected rules that it had before it lost its last domain.
+    pub fn former_rules(&self) -> Option<Vec<Rule>> {
+        let written: Vec<Value> = serde_json::from_str(self.labels.get(FORMER_ROUTES)?).ok()?;
+        Rule::read_all(&written).ok()
     }
 
     /// The rules of its route. The app that a login asks may be named relative to its group.

@@ -34,7 +34,7 @@ impl Instance {
     /// Whether its agent keeps files for it that may have to last, and that `spec` would get.
     pub(crate) fn has_image_data(&self, spec: &RunSpec) -> bool {
         self.image_home.as_ref().is_some_and(|home| match &home.paths {
-            _ if spec.has_sent_data() => true,
+            _ if spec.sent_data().next().is_some() => true,
             Some(paths) => paths.iter().any(|path| !spec.mounts_over(path)),
             // The agent keeps a folder for every task that asks to keep its files, also without a `VOLUME`.
             None => !spec.keeps_files(),

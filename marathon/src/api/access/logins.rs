@@ -25,7 +25,7 @@ pub(super) fn keep(
         Some(old) if old.labels.get(ROUTES) == Some(text) && Port::all(old) == Port::all(spec) => {
             return Ok(());
         }
-        Some(old) if old.routes.is_empty() => former_rules(old).unwrap_or_default(),
+        Some(old) if old.routes.is_empty() => old.former_rules().unwrap_or_default(),
         Some(old) => old.routes.clone(),
         None => Vec::new(),
     };
@@ -87,9 +87,4 @@ fn remember_last_rules(spec: &mut Arc<RunSpec>, stored: Option<&RunSpec>) {
     if spec.labels.get(FORMER_ROUTES) != former {
         Arc::make_mut(spec).set_former_routes(former.map(String::as_str));
     }
-}
-
-fn former_rules(spec: &RunSpec) -> Option<Vec<Rule>> {
-    let written: Vec<Value> = serde_json::from_str(spec.labels.get(FORMER_ROUTES)?).ok()?;
-    Rule::read_all(&written).ok()
 }

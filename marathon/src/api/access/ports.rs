@@ -134,7 +134,9 @@ fn refusal(spec: &RunSpec, opening: &Opening) -> ApiError {
         }
         Opening::AnyHostPort | Opening::HostNetwork => format!("Give it the label {PRIVATE}=true"),
         Opening::Route(name) => {
-            format!("Protect that route too (meros route update {name}), or remove it")
+            format!(
+                "Remove that route, or protect it too with `meros route update {name}` and --passwords, --login or --allow"
+            )
         }
     };
     let why = format!(

@@ -102,7 +102,7 @@ fn with_buttons(cx: &Context, app: &RunSpec, page: Page) -> Page {
     let suspend = scale_to("Suspend", 0)
         .warn(format!("Stop all instances of {id}? Its definition and volumes stay."));
     let delete = Button::new("Delete", "DELETE", &url)
-        .warn(format!("Delete {id} with its versions and persistent volumes?"))
+        .warn(format!("Delete {id} with its versions? Its data outside named volumes stays in the trash for a day."))
         .then("/ui/apps");
     page.button(may_update && !((app.global || app.autoscale.is_some()) && is_up), scale)
         .button(may_update, Link::to("Edit", "/ui/apps/edit", id.as_str()).as_button())

@@ -64,7 +64,7 @@ fn group_page(cx: &Context, group: &PathId) -> Page {
         .ask(format!("Multiply the instances of all apps in {group}."))
         .field(Field::number("Factor", "/scaleBy"));
     let delete = Button::new("Delete", "DELETE", url)
-        .warn(format!("Delete {group} with all its apps and their persistent volumes?"))
+        .warn(format!("Delete {group} with all its apps? Their data outside named volumes stays in the trash for a day."))
         .then("/ui/apps");
     Page::within("Apps", group)
         .below(groups_above(group))

@@ -109,13 +109,15 @@ fn buttons(cx: &Context, plan: &Plan) -> Markup {
     let with_data = plan.removed().filter(|it| it.is_resident()).map(|it| it.id.as_str());
     let loss = match &Vec::from_iter(with_data.take(ACTIONS_SHOWN))[..] {
         [] => String::new(),
-        ids => format!(" The persistent volumes of removed apps are deleted: {}.", ids.join(", ")),
+        ids => {
+            format!(" The persistent volumes of removed apps go to the trash: {}.", ids.join(", "))
+        }
     };
     let stop = Button::new("Stop", "DELETE", format!("{url}?force=true")).warn(format!(
         "Stop the deployment of {apps} where it is? The new definitions stay.{loss}"
     ));
     let undo = Button::new("Roll back", "DELETE", url)
-        .warn(format!("Undo the deployment of {apps}? Apps that it created are deleted, with their persistent volumes."));
+        .warn(format!("Undo the deployment of {apps}? Apps that it created are deleted, and their data outside named volumes goes to the trash."));
     html! {
         @if may(cx, Action::UpdateRunSpec, plan) {
             div.buttons { @if !plan.control.paused.is_empty() { (resume) } (undo) (stop) }

@@ -117,15 +117,26 @@ impl Folder<'_> {
                 placeholder: placeholder.clone(),
             });
         }
-        let mut all: Vec<SentFiles> =
-            serde_json::from_value(label(service, FILES)).unwrap_or_default();
-        all.push(SentFiles {
+        let mut sent = SentFiles {
             namespace: service.deployed.namespace_of(service.project).to_owned(),
             digest: placeholder,
             target: self.target.to_owned(),
             read_only: self.is_read_only,
             merge,
-        });
+        };
+        // A write would reach neither the user's file nor the deployed service's copy, and only seem to succeed.
+        let is_one_off = service.project.one_off.as_deref() == Some(service.name);
+        if is_one_off && sent.may_hold_data() && path.is_file() {
+            sent.read_only = true;
+            let notice = format!(
+                "{} is your own version, and read-only: `meros exec` reaches that of the deployed service",
+                decision.name
+            );
+            service.sources.choices.insert(decision.name.clone(), notice);
+        }
+        let mut all: Vec<SentFiles> =
+            serde_json::from_value(label(service, FILES)).unwrap_or_default();
+        all.push(sent);
         service.label(FILES, &json!(all).to_string());
     }
 }

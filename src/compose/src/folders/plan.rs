@@ -224,7 +224,8 @@ impl Case<'_> {
 
     fn check_file(&self) -> Checked {
         let (path, is_written) = (self.path, self.own.iter().any(|it| it.may_write()));
-        let instead = "would lose its changes with each update: mount its folder, or add :ro";
+        let instead =
+            "would be replaced whenever your own copy changes: mount its folder, or add :ro";
         match path.metadata() {
             _ if is_written && is_sqlite_name(path) => {
                 Err(self.refusal(format_args!("a database in a single file {instead}")))
@@ -298,8 +299,8 @@ impl Case<'_> {
                 format!("{name} is sent with each change")
             }
             Choice::Send => format!(
-                "{name} is sent with each change, and what a service writes there doesn't outlast an update; \
-                 mount a folder for data, or add :ro"
+                "{name} is sent with each change, and each service writes to its own copy, which keeps it on its \
+                 host; mount a folder for shared data, or add :ro"
             ),
             Choice::Merge if is_merged => format!(
                 "{name} is merged into the volume {volume} with each change, which keeps what services write; \

@@ -341,7 +341,10 @@ fn files_expire_after_a_wipe_a_removal_and_the_label_and_replicas_become_interch
             let warnings = case.apply(put(stateless(case.spec.clone())));
             assert_eq!(warnings, [EmptyStart::ImageVolume { app: id(&case.name) }]);
         },
-        |case| drop(case.apply(scale(&case.name, 2))),
+        |case| {
+            let warnings = case.apply(scale(&case.name, 2));
+            assert_eq!(warnings, [EmptyStart::Replicas { app: id(&case.name) }]);
+        },
     ];
     for change in changes {
         let mut case = Case::new(with_image("/with-volume-notes", "notes", 1));
@@ -363,6 +366,14 @@ fn no_new_mount_or_runtime_hides_a_database() {
         case.refuse(built_in);
         case.apply(put(with_host_path(spec, "/srv/dumps", "/dumps")));
     }
+}
+
+#[test]
+fn a_change_that_replaces_a_sent_file_says_so() {
+    let mut case = Case::new(with_sent_file("/app/db.json", false));
+    let path = "/app/db.json".to_owned();
+    let warnings = case.apply(put(with_sent_file(&path, true)));
+    assert_eq!(warnings, [EmptyStart::SentFile { app: id(&case.name), path }]);
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub struct Create {
     /// Its name
     name: String,
     /// An app that gets the requests, with a weight of 0 to 1000. Can be repeated
-    #[arg(long = "to", required_unless_present_any = ["redirect_to", "login", "allow"], value_name = "APP[=WEIGHT]", value_delimiter = ',', value_parser = parse_backend)]
+    #[arg(long = "to", required_unless_present_any = ["redirect_to", "login", "passwords", "allow"], value_name = "APP[=WEIGHT]", value_delimiter = ',', value_parser = parse_backend)]
     backends: Vec<Backend>,
     /// --to names tasks of this framework, or with a leading / the apps of another Marathon
     #[arg(long, value_name = "NAME", default_value = "marathon")]
@@ -97,13 +97,23 @@ struct RuleFlags {
 }
 
 impl RuleFlags {
-    /// Whether no option is given but `--login none` and `--allow all`.
-    fn only_removes_protection(&self) -> bool {
-        let only = |values: &[String], word: &str| {
-            Vec::from_iter(values.iter().filter(|value| *value == word).cloned())
-        };
-        let (login, allow) = (only(&self.login, "none"), only(&self.allow, "all"));
-        *self == Self { login, allow, ..Self::default() }
+    /// Whether no option is given but `--login`, `--passwords` and `--allow`.
+    fn only_changes_protection(&self) -> bool {
+        let (login, passwords, allow) =
+            (self.login.clone(), self.passwords.clone(), self.allow.clone());
+        *self == Self { login, passwords, allow, ..Self::default() }
+    }
+
+    /// Gives all `rules` the login and the addresses that these options name.
+    fn protect(self, mut rules: Vec<Rule>) -> Vec<Rule> {
+        let given = Rule::from(self);
+        for rule in &mut rules {
+            rule.login = given.login.clone().or(rule.login.take());
+            if !given.allow.is_empty() {
+                rule.allow.clone_from(&given.allow);
+            }
+        }
+        rules
     }
 }
 
@@ -194,11 +204,11 @@ async fn create(
     }
     let rules = match rule.domains.is_empty() {
         true if old.version == 0 => return Err(Failure::new("a new route needs --domain")),
-        true if rule.only_removes_protection() => stored.rules,
+        true if rule.only_changes_protection() => rule.protect(stored.rules),
         true => return Err(Failure::new("these options make a new rule, which needs --domain")),
         false => vec![rule.into()],
     };
-    let spec = Route { owner: String::new(), rules, backends };
+    let spec = Route { rules, backends, ..Route::default() };
     let mut body = json!({"version": old.version, "labels": old.labels, "spec": spec});
     // The masters keep these two unless a rule names them.
     for rule in body["spec"]["rules"].as_array_mut().into_iter().flatten() {

@@ -39,6 +39,9 @@ pub struct Route {
     pub rules: Vec<Rule>,
     /// Where they go. All are in the route's namespace.
     pub backends: Vec<Backend>,
+    /// No gateway serves it. Its owner keeps it for an app without domains, whose next route inherits its protection.
+    #[serde(skip_serializing_if = "is_default")]
+    pub withdrawn: bool,
 }
 
 /// Selects requests, and says how they are treated.
@@ -176,6 +179,9 @@ impl Spec for Route {
     fn validate(&self) -> Result<(), String> {
         if self.rules.is_empty() || (self.backends.is_empty() && self.needs_backends()) {
             return Err("it needs at least one of both rules and backends".to_owned());
+        }
+        if self.withdrawn && self.owner.is_empty() {
+            return Err("only a framework withdraws a route: remove it instead".to_owned());
         }
         named("owner", check_text(&self.owner))?;
         check_each("rules", &self.rules, Rule::check)?;

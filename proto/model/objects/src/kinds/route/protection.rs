@@ -344,6 +344,13 @@ fn covers(prefix: &str, path: &str) -> bool {
 mod tests {
     use super::*;
 
+    #[test]
+    fn the_stored_sample_of_a_withdrawn_route_still_has_its_login() {
+        let sample = include_str!("../../../../../../tests/formats/0.5.0/withdrawn-route.json");
+        let route: super::super::Route = serde_json::from_str(sample).unwrap();
+        assert!(route.withdrawn && route.rules[0].is_protected());
+    }
+
     /// Reads rules such as `a,b/admin login=x strip`, which are separated by `;`.
     fn rules(text: &str) -> Vec<Value> {
         let rule = |text: &str| {
