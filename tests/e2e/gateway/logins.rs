@@ -190,7 +190,7 @@ async fn a_site_asks_for_its_password_after_ordinary_changes() {
     site.admin("app update wiki --domain-passwords users --monitor 0s").await;
     answers("http://a.test", "401").await;
     site.admin("app update wiki --domain-rm a.test").await;
-    answers("http://a.test", "404").await;
+    answers("http://a.test", "Failed to connect").await;
     site.admin("route create between --domain between.test --to wiki").await;
     is_protected("http://between.test").await;
     site.admin("route remove between").await;

@@ -36,7 +36,15 @@ async fn a_cluster_only_warns_while_enforcement_is_off_and_otherwise_evicts() {
         "--containerizers mesos,docker --docker-socket {socket} --docker-remove-delay 0secs \
          --docker-registry {images} --container-disk-watch-interval 200ms --anonymous-exec"
     );
-    let (roles, marathon) = start(&Vec::from_iter(flags.split(' '))).await;
+    let (mut roles, marathon) = start(&Vec::from_iter(flags.split(' '))).await;
+    // An agent learns of a change with the answer to its next sample, and would evict until then.
+    for (line, shown, logged) in [
+        ("quota enforce", "are enforced", "enforces=true"),
+        ("quota enforce off", "only warns", "enforces=false"),
+    ] {
+        check(&roles.run(&marathon.address(), line).ended().await, 0, &[shown]);
+        roles.agents[0].process.logs(logged).await;
+    }
     let run = async |line: &str| roles.run(&marathon.address(), line).ended().await;
     let fails = async |app: &str, part: &str| {
         until(part, async || {
@@ -47,8 +55,6 @@ async fn a_cluster_only_warns_while_enforcement_is_off_and_otherwise_evicts() {
         .await;
     };
 
-    check(&run("quota enforce").await, 0, &["are enforced"]);
-    check(&run("quota enforce off").await, 0, &["only warns"]);
     // Only the layer and the image's volume together are above the limit.
     for (id, kind) in [("/built-in", "MESOS"), ("/daemon", "DOCKER")] {
         let mut app = writer(id, kind, "/tmp/a /data/a");

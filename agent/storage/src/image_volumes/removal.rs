@@ -1,15 +1,23 @@
 //! Deletes a [`VolumeFolder`]. If it had to last, its data goes to the trash.
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
 
 use meros_agent_base::sandbox::look::aside;
 use meros_agent_base::sandbox::removed_volumes;
 use meros_agent_containers::runtimes::Runtimes;
+use meros_archive::changes::{Mirror, Tree};
 use meros_images::{VolumeFolder, tree};
 use meros_plugin_api::daemon_volumes::{DaemonVolume, DaemonVolumes};
 use meros_proto::containers::RuntimeKind;
+use meros_runtime::private;
 use tracing::warn;
+
+use crate::limits::host;
+
+/// The directory in which the copy of a daemon's volume is made.
+const COPY: &str = "copy";
 
 /// Moves the directories of a folder that had to last towards the trash. Blocks.
 fn discard(folder: &VolumeFolder) -> io::Result<()> {
@@ -28,14 +36,12 @@ pub(super) async fn delete(path: &Path, runtimes: &Runtimes) -> Result<(), Strin
         let daemon = daemon.ok_or("this agent doesn't use Docker")?;
         if folder.trash_name().is_none() || save_from_daemon(&folder, &*daemon, &name).await? {
             daemon.remove_volume(&name).await?;
-        } else {
-            warn!(name, "a volume can't go to the trash, and stays in the Docker daemon");
         }
     }
     blocking(move || tree::remove(&folder.0)).await
 }
 
-/// Returns whether the daemon's volume has no data left. Only root can take it, and only on the same file system.
+/// Returns whether the daemon's volume is no longer needed. Only root can read it.
 async fn save_from_daemon(
     folder: &VolumeFolder,
     daemon: &dyn DaemonVolumes,
@@ -46,15 +52,39 @@ async fn save_from_daemon(
         other => return Ok(other.is_none()),
     };
     let (folder, name) = (folder.clone(), name.to_owned());
-    blocking(move || {
-        let moved = move_to_trash(&folder, &folder.path_of_docker_volume(&name), &directory);
-        Ok(moved.unwrap_or(false)
-            || match directory.read_dir() {
-                Ok(mut entries) => entries.next().is_none(),
-                Err(error) => error.kind() == io::ErrorKind::NotFound,
-            })
-    })
-    .await
+    let copy = move || {
+        let copied = copy_to_trash(&folder, &name, &directory);
+        if let Err(error) = &copied {
+            warn!(%error, name, "a volume can't go to the trash, and stays in the Docker daemon");
+        }
+        tree::remove(&folder.0.join(COPY)).map(|()| copied.is_ok())
+    };
+    blocking(copy).await
+}
+
+/// No rename leads out of a daemon's folder, which is often a mount of its own.
+fn copy_to_trash(folder: &VolumeFolder, name: &str, directory: &Path) -> io::Result<()> {
+    let (copy, saved) = (folder.0.join(COPY), folder.0.join(name).with_extension("saved"));
+    // The daemon keeps a volume for as long as an ended container has it, so this is repeated.
+    if saved.try_exists()? || directory.read_dir()?.next().is_none() {
+        return Ok(());
+    }
+    let open = |path: &Path| {
+        let top = folder.0.clone();
+        let is_short = move || host::disk(&top).is_some_and(|(_, disk)| disk.is_short());
+        let enter = |work: &mut dyn FnMut()| {
+            work();
+            Ok(())
+        };
+        Tree::open(path, enter, Box::new(is_short))
+    };
+    private::make_folder(&copy)?;
+    Mirror::new(open(directory)?, open(&copy)?).copy_round()?;
+    rustix::fs::syncfs(File::open(&copy)?)?;
+    match move_to_trash(folder, &folder.path_of_docker_volume(name), &copy)? {
+        true => File::create(saved).map(drop),
+        false => Err(io::ErrorKind::CrossesDevices.into()),
+    }
 }
 
 /// Returns whether `directory` was moved. A label ends with its task's name.

@@ -31,7 +31,7 @@ pub(super) fn processes() -> Option<Supply> {
 }
 
 /// The file system of a directory, with its device.
-pub(super) fn disk(path: &Path) -> Option<(u64, Disk)> {
+pub(crate) fn disk(path: &Path) -> Option<(u64, Disk)> {
     let (device, found) = (fs::metadata(path).ok()?.dev(), rustix::fs::statvfs(path).ok()?);
     let size = |blocks: u64, inodes| Size { bytes: blocks.saturating_mul(found.f_frsize), inodes };
     let (total, free) = (size(found.f_blocks, found.f_files), size(found.f_bavail, found.f_favail));

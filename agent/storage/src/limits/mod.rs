@@ -19,7 +19,7 @@ mod state;
 mod disk;
 mod places;
 
-mod host;
+pub(crate) mod host;
 mod pressure;
 
 mod admission;
