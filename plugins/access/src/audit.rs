@@ -5,11 +5,9 @@
 //! counted ([`Refusals`]).
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -19,6 +17,8 @@ use meros_runtime::clock::Clock;
 use meros_runtime::sync::lock;
 use serde::Serialize;
 use tracing::error;
+
+use crate::audit_file::AuditFile;
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
@@ -38,9 +38,7 @@ const FORWARDED_BYTES_MAX: usize = 128;
 const FORWARDED_HEADERS_MAX: usize = 4;
 
 pub(crate) struct AuditLog {
-    /// The lock keeps two writers from both renaming it.
-    file: Mutex<PathBuf>,
-    bytes_max: Option<u64>,
+    file: Mutex<AuditFile>,
     clock: Clock,
     /// Those of the current period, if there is one.
     refusals: Mutex<Option<Refusals>>,
@@ -148,10 +146,8 @@ struct Refusals {
 
 impl AuditLog {
     pub(crate) fn open(file: PathBuf, bytes_max: Option<u64>) -> io::Result<Arc<Self>> {
-        end_last_line(&file, open(&file)?);
         Ok(Arc::new(Self {
-            file: Mutex::new(file),
-            bytes_max,
+            file: Mutex::new(AuditFile::open(file, bytes_max)?),
             clock: Clock::start(),
             refusals: Mutex::default(),
         }))
@@ -182,21 +178,9 @@ impl AuditLog {
 
     fn write(&self, line: &impl Serialize) {
         let line = serde_json::to_string(line).unwrap_or_default() + "\n";
-        if let Err(error) = self.append(&line) {
+        let appended = lock(&self.file).append(&line);
+        if let Err(error) = appended {
             error!(%error, entry = line.trim_end(), "the audit log can't be written");
-        }
-    }
-
-    fn append(&self, line: &str) -> io::Result<()> {
-        let path = lock(&self.file);
-        // Opened each time, so that the file can be rotated without a signal.
-        let mut file = open(&path)?;
-        file.write_all(line.as_bytes())?;
-        match self.bytes_max {
-            Some(most) if file.metadata()?.len() >= most => {
-                fs::rename(&*path, path.with_added_extension("1"))
-            }
-            _ => Ok(()),
         }
     }
 
@@ -317,22 +301,6 @@ impl Refusals {
     }
 }
 
-fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
-}
-
-/// A power cut can leave half a line, or zero bytes, to which the next line would be joined.
-fn end_last_line(path: &Path, mut file: File) {
-    let last_byte = || {
-        let (mut byte, at) = ([0], file.metadata().ok()?.len().checked_sub(1)?);
-        File::open(path).ok()?.read_exact_at(&mut byte, at).ok().map(|()| byte[0])
-    };
-    if last_byte().is_some_and(|it| it != b'\n') {
-        // A full disk is reported with the first line.
-        let _ = file.write_all(b"\n");
-    }
-}
-
 fn cut(text: &str, bytes_max: usize) -> String {
     match text.len() > bytes_max {
         true => format!("{}…", &text[..text.floor_char_boundary(bytes_max)]),
@@ -353,25 +321,6 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-
-    #[test]
-    fn a_full_log_replaces_the_one_before_it() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let log = AuditLog::open(folder.path().join("audit.log"), Some(4)).expect("it is writable");
-        (1..=5).for_each(|number| log.write(&number));
-        let read = |name| fs::read_to_string(folder.path().join(name)).expect("it is there");
-        assert_eq!(["audit.log.1", "audit.log"].map(read), ["3\n4\n", "5\n"]);
-    }
-
-    #[test]
-    fn the_first_line_after_a_power_cut_is_one_of_its_own() {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        fs::write(&file, "1\n\0\0").expect("it is writable");
-        for number in [2, 3] {
-            AuditLog::open(file.path().to_owned(), None).expect("it is writable").write(&number);
-        }
-        assert_eq!(fs::read_to_string(&file).expect("it is there"), "1\n\0\0\n2\n3\n");
-    }
 
     #[tokio::test(start_paused = true)]
     async fn a_flood_is_summed_up_and_hides_neither_changes_nor_the_refusals_of_principals() {

@@ -16,6 +16,7 @@ mod acls;
 pub mod api_token;
 mod assertion;
 pub mod audit;
+mod audit_file;
 mod basic;
 mod cluster;
 mod credentials;
