@@ -76,7 +76,7 @@ services:
     image: busybox
     command: httpd -f -p 8000 -h /www
     ports: ["8088:8000"]
-    volumes: ["./media:/www:ro", "./package.json:/state.json"]
+    volumes: ["./media:/www:ro", "./package.json:/usr/local/etc/state.json"]
     restart: always
     stop_grace_period: 0s
 """
@@ -495,16 +495,16 @@ class Deploy(WithMember):
         def restarts(before):
             return (found := tasks(self.laptop, "blog/web")) and found.keys() != before.keys()
 
-        self.member("exec blog/web -- sh -c 'echo row >/db.sqlite && echo own >/state.json && rm /bin/vi'")
+        self.member("exec blog/web -- sh -c 'echo row >/db.sqlite && echo own >/usr/local/etc/state.json && rm /bin/vi'")
         for _ in range(2):
             before = tasks(self.laptop, "blog/web")
             self.member(f"task kill {next(iter(before))}")
             wait_for("its restart", lambda before=before: restarts(before))
-            look = "cat /db.sqlite /state.json; ! test -e /bin/vi"
+            look = "cat /db.sqlite /usr/local/etc/state.json; ! test -e /bin/vi"
             self.assertEqual(eventually(self.laptop, f"{MEROS} exec blog/web -- sh -c '{look}'"), "row\nown\n")
         self.decline_a_drain("blog/web")
         self.assertIn("without what the present ones have written", self.member("app restart blog/web --monitor 0s 2>&1"))
-        self.assertEqual(self.member("exec blog/web -- sh -c 'test ! -e /db.sqlite && cat /state.json'"), "{}")
+        self.assertEqual(self.member("exec blog/web -- sh -c 'test ! -e /db.sqlite && cat /usr/local/etc/state.json'"), "{}")
 
     def decline_a_drain(self, app):
         before = tasks(self.laptop, app)

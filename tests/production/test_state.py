@@ -82,13 +82,13 @@ class State(Hosts):
 
         def append_and_send(word):
             if word == "two":
-                eventually(self.one, f"{MEROS} exec deployed/notes -- sh -c 'echo written >> /app/db.json'")
+                eventually(self.one, f"{MEROS} exec deployed/notes -- sh -c 'echo written >> /app/db.json; touch /own'")
                 (self.lan.folder / "deployed/db.json").chmod(0o755)
             send(word)
 
         self.write("deployed", [], "db.json")
         self.keeps_a_key("deployed/db", append_and_send)
-        both = "sh -c 'test $WORD = two && cat /app/db.json'"
+        both = "sh -c 'test $WORD = two && test ! -e /own && cat /app/db.json'"
         self.assertEqual(eventually(self.one, f"{MEROS} exec deployed/notes -- {both}"), "[]written\n")
         run = f"{MEROS} compose -f {self.lan.folder}/deployed/compose.yaml run notes sh -c 'echo lost >> /app/db.json'"
         self.assertIn("Read-only file system", self.one.run(f"{run} 2>&1 </dev/null || :"))

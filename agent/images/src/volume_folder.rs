@@ -8,6 +8,7 @@
 //! DIGEST/data     the files at the path with this digest, in the built-in runtime
 //! DIGEST.docker   the name of the daemon's volume for that path
 //! image-DIGEST    what containers of the image with this id have changed in it, with the label MEROS_KEEP_FILES
+//! revision        the label MEROS_REVISION of those containers
 //! sent-DIGEST     the writable copy of one version of sent files at one path. If it may hold data, `target` has that path,
 //!                 and `original` the digest that a single file had at first
 //! ```
@@ -31,6 +32,8 @@ const OWNER: &str = "owner";
 const TRASH_AS: &str = "trash-as";
 const TARGET: &str = "target";
 const ORIGINAL: &str = "original";
+const REVISION: &str = "revision";
+const CHANGES: &str = "image-";
 const DOCKER: &str = "docker";
 /// How many of an image's volumes are kept. Each begins as a copy.
 pub const KEPT_VOLUMES_MAX: usize = 32;
@@ -139,7 +142,26 @@ impl VolumeFolder {
 
     /// The directory for all changes to `image`. Those to another image would hide the wrong files.
     pub fn changes_to(&self, image: &Image) -> PathBuf {
-        self.0.join(format!("image-{}", &image.id.hex()[..16]))
+        self.0.join(format!("{CHANGES}{}", &image.id.hex()[..16]))
+    }
+
+    /// Deletes the changes to images that containers of another revision have made.
+    pub fn begin_revision(&self, revision: &str) -> io::Result<()> {
+        let file = self.0.join(REVISION);
+        match fs::read_to_string(&file) {
+            Ok(earlier) if earlier == revision => return Ok(()),
+            Ok(_) => {
+                for entry in fs::read_dir(&self.0)? {
+                    let entry = entry?;
+                    if entry.file_name().as_encoded_bytes().starts_with(CHANGES.as_bytes()) {
+                        tree::remove(&entry.path())?;
+                    }
+                }
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+        replace(&file, revision.as_bytes(), 0o600)
     }
 
     /// The directory for the copy of the sent files with this digest that a container has at `target`.

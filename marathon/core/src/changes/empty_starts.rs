@@ -9,7 +9,6 @@ use crate::deployment::Plan;
 use crate::instances::Instance;
 use crate::output::EmptyStart;
 use crate::state::Marathon;
-use crate::volumes::state;
 
 /// The variables that tell a database where in its volume its files are.
 const DATA_DIRECTORIES: [&str; 2] = ["PGDATA", "ETCD_DATA_DIR"];
@@ -31,22 +30,9 @@ impl Marathon {
                 found.push(EmptyStart::RemovedState { app: app.clone() });
             }
             let (Some(old), Some(new)) = (&change.before, &change.after) else { continue };
-            let ends_all = old.revision() != new.revision() || new.instances == 0;
-            let loses_files = |instance: &Arc<Instance>| match instance.has_state() {
-                true => new.is_stateless() || hidden_paths(instance, new).next().is_some(),
-                false if old.keeps_files() => instance.image_home.is_some(),
-                false => !old.is_stateless() && instance.has_image_data(&instance.spec),
-            };
-            if ends_all
-                && self.instances.of(app).filter(|it| it.image_home.is_some()).any(loses_files)
-            {
-                let app = app.clone();
-                match old.keeps_files() && !state::has_any(self, &app) {
-                    // Under Docker, too, a changed service is a new container.
-                    true if old.config_differs(new) => {}
-                    true => found.push(EmptyStart::OwnFiles { app }),
-                    false => found.push(EmptyStart::ImageVolume { app }),
-                }
+            if old.revision() != new.revision() || new.instances == 0 {
+                found
+                    .extend(self.instances.of(app).filter_map(|it| lost_files(it, old, new)).min());
             }
             let stateful = self.instances.of(app).find(|instance| has_data(instance));
             if let Some(instance) = stateful.filter(|_| !new.is_stateless()) {
@@ -139,6 +125,24 @@ impl Marathon {
     fn database_in(&self, spec: &RunSpec, volume: &str) -> Option<&str> {
         self.volume_facts.limit(self.namespace_of(spec), volume)?.database.as_deref()
     }
+}
+
+/// The files that an instance loses when its task ends because `new` follows `old`.
+fn lost_files(instance: &Instance, old: &RunSpec, new: &RunSpec) -> Option<EmptyStart> {
+    let app = instance.image_home.as_ref().map(|_| new.id.clone())?;
+    let loses_data = match instance.has_state() {
+        true => new.is_stateless() || hidden_paths(instance, new).next().is_some(),
+        false => {
+            !old.keeps_files() && !old.is_stateless() && instance.has_image_data(&instance.spec)
+        }
+    };
+    if loses_data {
+        return Some(EmptyStart::ImageVolume { app });
+    }
+    let gets_new_container = !instance.has_state() || old.revision() != new.revision();
+    // Under Docker, too, a changed service is a new container.
+    (old.keeps_files() && gets_new_container && !old.config_differs(new))
+        .then_some(EmptyStart::OwnFiles { app })
 }
 
 /// What an instance with state stops using, or no longer has to keep, when `new` follows `old`.

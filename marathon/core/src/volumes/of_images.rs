@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_proto::ids::AgentId;
-use meros_proto::labels::IMAGE_VOLUMES;
+use meros_proto::labels::{IMAGE_VOLUMES, REVISION};
 use meros_proto::time::Now;
 use meros_proto::v1;
 
@@ -77,6 +77,11 @@ impl Instance {
         let value = self.image_volume_label(task.name());
         let labels = &mut task.labels.get_or_insert_default().labels;
         labels.push(v1::Label { key: Some(IMAGE_VOLUMES.to_owned()), value: Some(value) });
+        // Its state outlasts an update, but its other files must not.
+        let revision = self.spec.keeps_files().then(|| self.spec.revision().to_string());
+        labels.extend(
+            revision.map(|it| v1::Label { key: Some(REVISION.to_owned()), value: Some(it) }),
+        );
     }
 
     /// The values of that label, one for each of its tasks.

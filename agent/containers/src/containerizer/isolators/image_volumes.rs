@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use meros_images::{Image, VolumeFolder};
 use meros_launcher::setup::MountSource;
+use meros_proto::labels::REVISION;
 
 use super::isolator::{Container, Plan, c_text};
 use super::xfs_quota;
@@ -29,6 +30,9 @@ pub(super) fn for_changes(
 ) -> io::Result<Option<PathBuf>> {
     let Some(folder) = container.spec.folder_for_own_files() else { return Ok(None) };
     take(container, plan.state.xfs_project, &folder)?;
+    if let Some(label) = container.spec.labels.iter().find(|label| label.key() == REVISION) {
+        folder.begin_revision(label.value())?;
+    }
     Ok(Some(folder.changes_to(image)))
 }
 

@@ -159,7 +159,7 @@ impl Blobs {
         self.master.turn_to_next_master().await;
         match self.full.borrow().contains(&self.master.address()) {
             true => refusal,
-            false => refusal.unanswered(),
+            false => Failure::new(refusal.what()).unanswered(),
         }
     }
 
