@@ -142,6 +142,7 @@ labels! {
     /// Of DiscoveryInfo: the task's number among the instances of an ordered app.
     INSTANCE_NUMBER = "MEROS_INSTANCE_NUMBER", [];
     /// Of DiscoveryInfo: the revision of its app, by which gateways tell a canary from other instances.
+    /// Of a task with [`KEEP_FILES`]: the same. It gets only the files that tasks of this revision have kept.
     REVISION = "MEROS_REVISION", [];
     /// Of FrameworkInfo: the features of the extension that it wants, separated by commas.
     EXTENSIONS = "MEROS_EXTENSIONS", [];
