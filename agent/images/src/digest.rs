@@ -67,10 +67,15 @@ impl<R: Read> HashingReader<R> {
         Self(reader, Context::new(&SHA256), 0)
     }
 
-    /// Reads the rest, and compares.
-    pub(crate) fn verify(mut self, expected: &Digest) -> io::Result<()> {
+    /// Reads the rest, and returns the digest of all.
+    pub(crate) fn finish(mut self) -> io::Result<Digest> {
         io::copy(&mut self, &mut io::sink())?;
-        expected.verify(&Digest::from_hash(self.1.finish()))
+        Ok(Digest::from_hash(self.1.finish()))
+    }
+
+    /// Reads the rest, and compares.
+    pub(crate) fn verify(self, expected: &Digest) -> io::Result<()> {
+        expected.verify(&self.finish()?)
     }
 
     /// The same for a layer that isn't unpacked, and so hasn't shown to be an archive.

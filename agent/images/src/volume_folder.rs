@@ -14,7 +14,7 @@
 //! ```
 //! It exists only if the image has a `VOLUME`, or the task has such a copy or that label.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -22,8 +22,8 @@ use std::{fs, io};
 use meros_proto::ids::ContainerId;
 use meros_runtime::private;
 use meros_runtime::whole_file::{replace, sync_folder};
-use ring::digest::{Context, SHA256};
 
+use crate::digest::HashingReader;
 use crate::{Digest, Image, Seed, tree};
 
 const HOLDER: &str = "holder";
@@ -175,7 +175,8 @@ impl VolumeFolder {
     /// Records in a new `copy` of sent files that it may hold data, and where containers have it. `top` is in it.
     pub fn mark_as_data(copy: &Path, top: &Path, target: &str) -> io::Result<()> {
         if top.is_file() {
-            fs::write(copy.join(ORIGINAL), digest_of_file(top)?)?;
+            let digest = HashingReader::new(fs::File::open(top)?).finish()?;
+            fs::write(copy.join(ORIGINAL), digest.hex())?;
         }
         fs::write(copy.join(TARGET), target)
     }
@@ -222,16 +223,6 @@ impl VolumeFolder {
         let files = all.into_iter().filter(|it| it.extension().is_some_and(|it| it == DOCKER));
         files.map(fs::read_to_string).collect()
     }
-}
-
-fn digest_of_file(path: &Path) -> io::Result<String> {
-    let (mut file, mut hash) = (BufReader::new(fs::File::open(path)?), Context::new(&SHA256));
-    while let bytes @ [_, ..] = file.fill_buf()? {
-        hash.update(bytes);
-        let count = bytes.len();
-        file.consume(count);
-    }
-    Ok(hex::encode(hash.finish()))
 }
 
 /// Unlike the time of modification, no program can set it.
