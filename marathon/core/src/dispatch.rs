@@ -80,6 +80,7 @@ impl Core for Marathon {
                 self.volume_facts_changed(&changed);
                 state::note_objects(self, &changed);
                 self.routes_changed(now, &event, &changed);
+                crate::routes::closed_ports::follow(self, &changed);
             }
             Input::Master(MasterEvent::Offers(mut offers)) => {
                 offers.iter_mut().for_each(|offer| self.agents.complete(&mut offer.agent));

@@ -38,6 +38,7 @@ use crate::rebalancing::Rebalancer;
 use crate::reconciler::{Reconciler, history};
 use crate::records::Record;
 use crate::routes::Routes;
+use crate::routes::closed_ports::ClosedPorts;
 use crate::secrets::SecretUse;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
@@ -89,6 +90,7 @@ pub struct Marathon {
     pub(crate) objects: Mirror,
     pub(crate) secrets: SecretUse,
     pub(crate) routes: Routes,
+    pub(crate) closed_ports: ClosedPorts,
     pub(crate) autoscaler: Autoscaler,
     pub(crate) eviction_requests: EvictionRequests,
     pub(crate) rebalancer: Rebalancer,
@@ -123,6 +125,7 @@ impl Marathon {
             queue: LaunchQueue::new(config.launch_tokens),
             secrets: SecretUse::new(&config.framework_name),
             routes: Routes::new(&config.framework_name),
+            closed_ports: ClosedPorts::default(),
             autoscaler: Autoscaler::default(),
             config,
             started,

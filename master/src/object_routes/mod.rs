@@ -289,7 +289,7 @@ impl ObjectRoutes {
             new.status = old.map(|it| it.status.clone()).unwrap_or_default();
             if new.key.kind == Route::KIND.name {
                 route_logins::keep(table, body, &mut new)?;
-                route_ports::check(table, &new, routed_tasks.as_deref())?;
+                route_ports::check(table, &mut new, routed_tasks.as_deref())?;
             }
             controller.put(transaction, &mut new)?;
             if new.key.kind == Token::KIND.name && old.is_none() {

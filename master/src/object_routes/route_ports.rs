@@ -1,6 +1,7 @@
 //! A user's route gets a login or `allow` only while its tasks' ports offer no way around the gateways.
 //!
-//! From then on, Marathon keeps the ports of its apps closed, as it does for their own domains.
+//! The route is then marked. From then on, Marathon keeps the ports of its apps closed, as it does for their own domains,
+//! and starts no task with an open one.
 
 use meros_master_services::Hub;
 use meros_master_term::low_priority::run_at_low_priority;
@@ -11,6 +12,7 @@ use meros_proto::labels::PRIVATE;
 use meros_proto::services::endpoint::Kind;
 use meros_proto::services::{Endpoint, Port};
 use meros_services::task::{app_of, is_tcp};
+use serde_json::Value;
 
 /// The running tasks of a route's apps, in any namespace. `None` while this master doesn't know them.
 pub(super) async fn tasks_of(hub: &Hub, new: &Object) -> Option<Vec<Endpoint>> {
@@ -26,27 +28,36 @@ pub(super) async fn tasks_of(hub: &Hub, new: &Object) -> Option<Vec<Endpoint>> {
     run_at_low_priority(select).await
 }
 
-/// Checks the protection that a request adds. `tasks` are those of [`tasks_of`].
+/// Checks the protection that a request adds, and marks the route if all its ports are closed. `tasks` are those of [`tasks_of`].
 pub(super) fn check(
     table: &Table,
-    new: &Object,
+    new: &mut Object,
     tasks: Option<&[Endpoint]>,
 ) -> Result<(), ObjectError> {
     let route: Route = new.spec().expect("the spec was validated");
-    if !route.rules.iter().any(Rule::is_protected) {
+    new.status = Value::Null;
+    if !route.owner.is_empty() || !route.rules.iter().any(Rule::is_protected) {
         return Ok(());
     }
     let tasks =
         tasks.ok_or_else(|| ObjectError::NoLeader("the endpoint table isn't ready".to_owned()))?;
-    let old: Route = table.get(&new.key).and_then(|old| old.spec()).unwrap_or_default();
+    let old = table.get(&new.key).filter(|old| !Route::has_closed_ports(old));
+    let old: Route = old.and_then(|old| old.spec()).unwrap_or_default();
+    let mut are_all_closed = true;
     for task in tasks.iter().filter(|task| table.namespace_of_role(&task.role) == new.key.namespace)
     {
+        // A route of release 0.4.0 may have had its login beside an open port.
         let known = protected_ports(&old, task);
-        let mut added =
-            protected_ports(&route, task).into_iter().filter(|port| !known.contains(port));
-        if let Some(why) = added.find_map(|port| way_around(task, port)) {
-            return Err(ObjectError::Conflict(why));
+        for port in protected_ports(&route, task) {
+            match way_around(task, port) {
+                Some(_) if known.contains(&port) => are_all_closed = false,
+                Some(why) => return Err(ObjectError::Conflict(why)),
+                None => {}
+            }
         }
+    }
+    if are_all_closed {
+        Route::set_closed_ports(new);
     }
     Ok(())
 }

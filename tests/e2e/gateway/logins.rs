@@ -250,5 +250,11 @@ async fn a_route_of_ones_own_has_a_login_only_beside_closed_ports() {
     app["portDefinitions"] = json!([{"port": 0, "labels": {"MEROS_PUBLISH": "8000"}}]);
     let apply = format!("apply -f {}", site.home.write("wiki.json", &app));
     site.ends(None, &apply, 1, "the published port 8000").await;
+
+    // The master sees no task of a suspended app.
+    (app["id"], app["instances"]) = (json!("/idle"), json!(0));
+    site.admin(&format!("apply -f {} --monitor 0s", site.home.write("idle.json", &app))).await;
+    site.admin("route create idle --domain idle.test --to idle --passwords users").await;
+    site.ends(None, "app scale idle=1 --timeout 5s", 1, "the published port 8000").await;
     site.stop(&[]).await;
 }

@@ -11,6 +11,7 @@ use super::affinity::{location, own_relations};
 use super::vacancies::Cause;
 use crate::apps::RunSpec;
 use crate::path_id::PathId;
+use crate::routes::closed_ports::way_around;
 use crate::state::Marathon;
 use crate::volumes::state;
 
@@ -48,6 +49,8 @@ pub enum Blocker {
     Absent(PathId),
     /// A secret or config is missing, as this says.
     Secret(String),
+    /// A port would go around the login of a route, as this says.
+    OpenPort(String),
     /// Its namespace has no space in the store for another instance.
     Space,
     /// The runtimes of some agents can't run its tasks.
@@ -75,7 +78,7 @@ impl fmt::Display for Blocker {
                 )?;
                 write!(f, ", or DELETE {wipe_path}?wipe=true")
             }
-            Self::NamedVolume { why, .. } => f.write_str(why),
+            Self::NamedVolume { why, .. } | Self::OpenPort(why) => f.write_str(why),
             Self::Full(agent) => write!(f, "{} has no room for its instance", named(agent)),
             Self::Outdated(agent) => {
                 write!(f, "{} keeps its old instance: it has no room for the new one", named(agent))
@@ -149,7 +152,9 @@ impl Marathon {
         let secret = secret.map(Blocker::Secret).into_iter();
         let lacks_space =
             self.footprints.waiting.contains_key(&spec.id) || self.vacancies.lacks_space(&spec.id);
+        let open_port = self.waiting_specs(&spec.id).find_map(|it| way_around(self, it));
         secret
+            .chain(open_port.map(Blocker::OpenPort))
             .chain(lacks_space.then_some(Blocker::Space))
             .chain(unsupported)
             .chain(absent)

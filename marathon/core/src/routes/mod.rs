@@ -7,8 +7,10 @@
 //!
 //! Invariant: a route with another owner is never written or removed.
 
+pub(crate) mod closed_ports;
 mod haproxy;
 mod keeper;
+pub mod openings;
 mod review;
 mod rules;
 

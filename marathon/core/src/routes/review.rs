@@ -51,8 +51,12 @@ impl Marathon {
         }
     }
 
-    /// Whether `spec` is a canary that would get more than its share, because the stored route doesn't name it yet.
+    /// Whether `spec` would go around a login, or is a canary that would get more than its share, because the stored
+    /// route doesn't name it yet.
     pub(crate) fn waits_for_route(&self, spec: &RunSpec) -> bool {
+        if super::closed_ports::way_around(self, spec).is_some() {
+            return true;
+        }
         let names_it = |route: &Route| {
             limited_canary(route).is_some_and(|it| it.revision == spec.revision().to_string())
         };

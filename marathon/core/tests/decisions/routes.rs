@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meros_marathon_core::apps::{Rollout, RunSpec, Share, Traffic};
+use meros_marathon_core::apps::{PortDefinition, Protocol, Rollout, RunSpec, Share, Traffic};
 use meros_marathon_core::autoscaler::{Answers, Measurement, Usage};
 use meros_marathon_core::deployment::Pause;
 use meros_marathon_core::input::{Input, RootChange};
@@ -256,5 +256,43 @@ fn a_rollback_to_fewer_ports_opens_no_domain() {
     ] {
         let current = RunSpec { routes: present, ..earlier.clone() };
         assert_eq!(earlier.with_live_settings_of(&current).routes, [rule("a.test", 0, true)]);
+    }
+}
+
+#[test]
+fn no_task_runs_with_a_port_that_goes_around_the_login_of_a_users_route() {
+    let with_label = |key: &str, value: &str| {
+        let labels = [(key.to_owned(), value.to_owned())].into();
+        let port = PortDefinition { port: 0, name: None, protocol: Protocol::Tcp, labels };
+        RunSpec { ports: vec![port], ..app("/a", 1) }
+    };
+    for (spec, is_marked, runs) in [
+        (with_label("MEROS_PUBLISH", "8000"), true, false),
+        (with_label("a", "b"), true, false),
+        (with_label("MEROS_PRIVATE", "true"), true, true),
+        (with_label("MEROS_PRIVATE", "false"), true, true),
+        (with_label("MEROS_PUBLISH", "8000"), false, true),
+    ] {
+        // The task is launched before Marathon hears of the route.
+        let mut world = World::new(1, 3);
+        world.put(spec).unwrap();
+        world.run_for(MINUTE);
+        let rules = json!([{"domains": ["a.test"], "allow": ["10.0.0.0/8"]}]);
+        let spec = json!({"rules": rules, "backends": [{"app": "/a"}]});
+        let mut route =
+            Object { key: Key::of::<Route>("default", "own"), spec, ..Object::default() };
+        if is_marked {
+            Route::set_closed_ports(&mut route);
+        }
+        world.objects.put(route.clone());
+        world.run_for(10 * MINUTE);
+        assert_eq!((world.running("/a").len(), world.master.launched.len()), (runs.into(), 1));
+        let why = format!("{:?}", world.blockers("/a"));
+        assert_eq!(why.contains("of the route own"), !runs, "{why}");
+
+        route.spec["rules"][0]["allow"] = json!([]);
+        world.objects.put(route);
+        world.run_for(MINUTE);
+        assert_eq!(world.running("/a").len(), 1);
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::routes::openings::Port;
 use meros_objects::kinds::route::{EarlierRules, Rule};
 use meros_proto::labels::{FORMER_ROUTES, ROUTES};
 use meros_service::http::ApiError;
 use serde_json::Value;
 
-use super::ports::Port;
 use super::user_routes::UserRoutes;
 
 pub(super) fn keep(

@@ -1,54 +1,19 @@
 //! Keeps a port behind a protected rule from being reached without the gateways.
 //!
 //! A port that an agent chooses becomes private. A change that adds any other way in is refused. With the label
-//! [`PRIVATE`] set to `false`, the user has asked for an open port. Ways that were open already don't hold up a change.
+//! [`PRIVATE`] set to `false`, the user has asked for an open port. Ways that were open already don't hold up a change,
+//! unless a user's route has got its login while no task showed them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meros_marathon_core::apps::{Protocol, RunSpec};
+use meros_marathon_core::apps::RunSpec;
+use meros_marathon_core::routes::openings::{Listener, Opening, Port, ports_to};
 use meros_objects::kinds::route::Rule;
-use meros_proto::labels::{PRIVATE, PUBLISH};
+use meros_proto::labels::PRIVATE;
 use meros_service::http::ApiError;
 
 use super::user_routes::UserRoutes;
-
-/// Identifies a TCP port of an app across its versions. Several mappings may lead to one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Port {
-    /// The app listens on this number, in a network of its own.
-    Number(u16),
-    /// The port has only its position among the TCP ports.
-    Position(usize),
-}
-
-/// A way to a port from outside the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Opening {
-    Published(String),
-    FixedHostPort(u16),
-    AnyHostPort,
-    HostNetwork,
-    /// A route that a user has written, by its name.
-    Route(String),
-}
-
-/// Where an app defines a port: its position in one of two lists.
-#[derive(Clone, Copy)]
-enum Place {
-    Definition(usize),
-    Mapping(usize),
-}
-
-/// A port definition or a port mapping for TCP.
-struct Listener<'a> {
-    port: Port,
-    labels: &'a BTreeMap<String, String>,
-    /// How it is reached at its agent, unless it is private.
-    at_agent: Option<Opening>,
-    place: Place,
-}
 
 pub(super) fn close(
     spec: &mut Arc<RunSpec>,
@@ -64,14 +29,13 @@ pub(super) fn close(
     let protected = ports_of(spec, of_users, Rule::is_protected);
     let was_protected =
         stored.map(|old| ports_of(old, of_users, Rule::is_protected)).unwrap_or_default();
+    let enforced = ports_to(spec, of_users.enforced_rules());
     let old_listeners = stored.map(Listener::all).unwrap_or_default();
     let is_restarted = stored.is_none_or(|old| spec.config_differs(old));
     for (position, listener) in listeners.iter().enumerate() {
         let port = listener.port;
         let has_lost_rules = was_protected.contains(&port) && !routed.contains(&port);
-        let is_wanted_open =
-            listeners.iter().any(|other| other.port == port && other.privacy() == Some("false"));
-        if !(protected.contains(&port) || has_lost_rules) || is_wanted_open {
+        if !(protected.contains(&port) || has_lost_rules) || port.is_wanted_open(&listeners) {
             continue;
         }
         // A port with another number takes the place of one that is gone.
@@ -83,6 +47,7 @@ pub(super) fn close(
         );
         // A way that was open on request goes with that request.
         let unasked = earlier.iter().filter(|old| old.privacy() != Some("false"));
+        let unasked = unasked.filter(|_| !enforced.contains(&port));
         let known = BTreeSet::from_iter(unasked.flat_map(|old| old.openings()));
         // In its host's network, an app that had one of its own may listen on other numbers than it is given.
         let keeps_network = earlier.iter().all(|old| old.at_agent == listener.at_agent);
@@ -108,9 +73,7 @@ pub(super) fn close(
 
 /// The ports to which the rules lead that are `chosen`.
 fn ports_of(spec: &RunSpec, of_users: &UserRoutes, chosen: impl Fn(&Rule) -> bool) -> Vec<Port> {
-    let (ports, rules) = (Port::all(spec), spec.routes.iter().chain(of_users.rules()));
-    let positions = rules.filter(|rule| chosen(rule)).filter_map(|rule| spec.position_of(rule));
-    positions.filter_map(|position| ports.get(position).copied()).collect()
+    ports_to(spec, spec.routes.iter().chain(of_users.rules()).filter(|rule| chosen(rule)))
 }
 
 /// An open route that is older than the protection of the app's domains. Later ones are open only on request.
@@ -145,84 +108,4 @@ fn refusal(spec: &RunSpec, opening: &Opening) -> ApiError {
         spec.id
     );
     ApiError::invalid("/", why)
-}
-
-impl Port {
-    /// In the order in which rules count them.
-    pub(super) fn all(spec: &RunSpec) -> Vec<Self> {
-        Listener::all(spec).iter().map(|listener| listener.port).collect()
-    }
-}
-
-impl Place {
-    fn make_private(self, spec: &mut RunSpec) {
-        let labels = match (self, &mut spec.container) {
-            (Self::Definition(index), _) => &mut spec.ports[index].labels,
-            (Self::Mapping(index), Some(container)) => &mut container.port_mappings[index].labels,
-            (Self::Mapping(_), None) => return,
-        };
-        labels.insert(PRIVATE.to_owned(), "true".to_owned());
-    }
-}
-
-impl<'a> Listener<'a> {
-    fn all(spec: &'a RunSpec) -> Vec<Self> {
-        let mut all = Vec::new();
-        let definitions = spec.ports.iter().enumerate();
-        for (index, definition) in definitions.filter(|(_, port)| port.protocol != Protocol::Udp) {
-            let (port, labels) = (Port::Position(all.len()), &definition.labels);
-            let at_agent = Some(Opening::HostNetwork);
-            all.push(Self { port, labels, at_agent, place: Place::Definition(index) });
-        }
-        let mappings = spec.port_mappings().iter().enumerate();
-        for (index, mapping) in mappings.filter(|(_, mapping)| mapping.protocol != Protocol::Udp) {
-            let port = match mapping.container_port {
-                0 => Port::Position(all.len()),
-                number => Port::Number(number),
-            };
-            let at_agent = mapping.host_port.map(|number| match number {
-                0 => Opening::AnyHostPort,
-                number => Opening::FixedHostPort(number),
-            });
-            all.push(Self {
-                port,
-                labels: &mapping.labels,
-                at_agent,
-                place: Place::Mapping(index),
-            });
-        }
-        all
-    }
-
-    fn privacy(&self) -> Option<&str> {
-        self.labels.get(PRIVATE).map(|value| value.trim())
-    }
-
-    fn openings(&self) -> Vec<Opening> {
-        let numbers =
-            self.labels.get(PUBLISH).into_iter().flat_map(|list| list.split(',')).map(str::trim);
-        let mut all = Vec::from_iter(
-            numbers
-                .filter(|number| !number.is_empty())
-                .map(|number| Opening::Published(number.to_owned())),
-        );
-        // A published port needs a port of the agent, which opens nothing more.
-        let is_part_of_those = !all.is_empty() && self.at_agent == Some(Opening::AnyHostPort);
-        all.extend(
-            self.at_agent.clone().filter(|_| self.privacy() != Some("true") && !is_part_of_those),
-        );
-        all
-    }
-}
-
-impl fmt::Display for Opening {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Published(number) => write!(f, "the published port {number}"),
-            Self::FixedHostPort(number) => write!(f, "the host port {number}"),
-            Self::AnyHostPort => f.write_str("its host port"),
-            Self::HostNetwork => f.write_str("its port in the host's network"),
-            Self::Route(name) => write!(f, "the route {name}"),
-        }
-    }
 }

@@ -83,6 +83,7 @@ fn blocker(blocker: &Blocker) -> Value {
             return json!({"reason": "unsupported", "everywhere": is_final, "message": blocker.to_string()});
         }
         Blocker::Secret(_) => return json!({"reason": "secret", "message": blocker.to_string()}),
+        Blocker::OpenPort(why) => return json!({"reason": "openPort", "message": why}),
         Blocker::Space => return json!({"reason": "space", "message": blocker.to_string()}),
         Blocker::Absent(app) => {
             return json!({"reason": "affinity", "appId": app, "message": blocker.to_string()});

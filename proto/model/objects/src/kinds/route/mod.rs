@@ -196,6 +196,16 @@ impl Spec for Route {
 }
 
 impl Route {
+    /// Whether no running task of this user's route had a way around its logins, so that no later one may have any.
+    pub fn has_closed_ports(object: &Object) -> bool {
+        object.status["closedPorts"] == true
+    }
+
+    /// Records that in the route's status.
+    pub fn set_closed_ports(object: &mut Object) {
+        object.status["closedPorts"] = true.into();
+    }
+
     /// Those of all rules.
     pub fn domains(&self) -> impl Iterator<Item = &String> {
         self.rules.iter().flat_map(|it| &it.domains)
