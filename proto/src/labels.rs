@@ -109,6 +109,7 @@ labels! {
     /// Of a task: files of the cluster's blobs that are mounted in its container, as JSON.
     FILES = "MEROS_FILES", [App, Job];
     /// Of an app: with `true`, all files of a container outlast a restart of its instance, like an image's `VOLUME`.
+    /// With `auto` they do too, but hold up no move.
     KEEP_FILES = "MEROS_KEEP_FILES", [App];
     /// Of an app or pod: with `true`, its image's `VOLUME`s and its host paths hold nothing that has to last.
     STATELESS = "MEROS_STATELESS", [App];

@@ -58,6 +58,19 @@ class State(Hosts):
         self.one.run(f"printf second | {MEROS} secret update pw")
         wait_for("the next task of pg", lambda: tasks(self.one, "pg").keys() - first.keys())
         self.assertEqual(sql("table orders"), "42\n")
+        self.names_a_volume_later()
+
+    def names_a_volume_later(self):
+        """The container's own files outlast a crash, and a new volume gets those of the image's VOLUME."""
+        meros(self.one, f"app run --name late --memory 64m {QUICK} redis")
+        eventually(self.one, f"{MEROS} exec late -- sh -c 'redis-cli set order bicycle && redis-cli save && touch /own'")
+        (first,) = tasks(self.one, "late")
+        meros(self.one, f"task kill {first}")
+        wait_for("the next task of late", lambda: tasks(self.one, "late").keys() - {first})
+        eventually(self.one, f"{MEROS} exec late -- test -e /own")
+        meros(self.one, f"app update late --volume late:/data {QUICK}")
+        self.has_its_key("late")
+        self.assertIn("dump.rdb", self.one.run(f"{MEROS} volume export late - | tar t"))
 
     def by_apply(self):
         def send(word):

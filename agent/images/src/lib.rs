@@ -63,4 +63,4 @@ pub use saved::SavedImage;
 pub use seed::Seed;
 pub use settings::{Settings, Source};
 pub use store::Store;
-pub use volume_folder::{KEPT_VOLUMES_MAX, VolumeFolder};
+pub use volume_folder::{KEPT_VOLUMES_MAX, KeptFiles, VolumeFolder};

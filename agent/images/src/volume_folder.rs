@@ -7,6 +7,8 @@
 //! trash-as        set once it no longer has to last: the role and the label under which its volumes go to the trash
 //! DIGEST/data     the files at the path with this digest, in the built-in runtime
 //! DIGEST.docker   the name of the daemon's volume for that path
+//! DIGEST.copied   the directory of the named volume that has taken the files at that path over
+//! DIGEST.outdated the same, after a container has had them here again
 //! image-DIGEST    what containers of the image with this id have changed in it, with the label MEROS_KEEP_FILES
 //! revision        the label MEROS_REVISION of those containers
 //! sent-DIGEST     the writable copy of one version of sent files at one path. If it may hold data, `target` has that path,
@@ -35,12 +37,23 @@ const ORIGINAL: &str = "original";
 const REVISION: &str = "revision";
 const CHANGES: &str = "image-";
 const DOCKER: &str = "docker";
+const COPIED: &str = "copied";
+const OUTDATED: &str = "outdated";
 /// How many of an image's volumes are kept. Each begins as a copy.
 pub const KEPT_VOLUMES_MAX: usize = 32;
 
 /// The path of such a folder. The errors of its methods are those of the operating system.
 #[derive(Debug, Clone)]
 pub struct VolumeFolder(pub PathBuf);
+
+/// Where the files of one `VOLUME` are.
+#[derive(Debug, PartialEq, Eq)]
+pub enum KeptFiles {
+    /// In the built-in runtime.
+    Directory(PathBuf),
+    /// In the volume of Docker's daemon with this name.
+    InDaemon(String),
+}
 
 #[expect(clippy::missing_errors_doc, reason = "the type says it for all")]
 impl VolumeFolder {
@@ -66,8 +79,41 @@ impl VolumeFolder {
 
     /// Records that its holder has a volume at `path`.
     pub fn add_path(&self, path: &Path) -> io::Result<()> {
+        if self.file_of(path, COPIED).try_exists()? {
+            fs::rename(self.file_of(path, COPIED), self.file_of(path, OUTDATED))?;
+            sync_folder(&self.file_of(path, OUTDATED))?;
+        }
         let mut file = fs::File::options().append(true).create(true).open(self.0.join(PATHS))?;
         writeln!(file, "{}", path.display())
+    }
+
+    /// Where the files are that a new volume with this `directory` at `path` takes over, unless another one has.
+    pub fn files_for(&self, path: &Path, directory: &Path) -> io::Result<Option<KeptFiles>> {
+        if read_if_there(&self.file_of(path, COPIED))?.is_some_and(|it| Path::new(&it) != directory)
+        {
+            return Ok(None);
+        }
+        let data = self.0.join(name_of(path)).join("data");
+        match data.try_exists()? {
+            true => Ok(Some(KeptFiles::Directory(data))),
+            false => Ok(read_if_there(&self.file_of(path, DOCKER))?.map(KeptFiles::InDaemon)),
+        }
+    }
+
+    /// Records that the volume with this `directory` has taken the files at `path` over.
+    pub fn set_copied(&self, path: &Path, directory: &Path) -> io::Result<()> {
+        replace(&self.file_of(path, COPIED), directory.as_os_str().as_encoded_bytes(), 0o600)?;
+        tree::remove(&self.file_of(path, OUTDATED))
+    }
+
+    /// Whether a container has had the files at `path` again since they were copied to `directory`.
+    pub fn is_copy_outdated(&self, path: &Path, directory: &Path) -> io::Result<bool> {
+        Ok(read_if_there(&self.file_of(path, OUTDATED))?
+            .is_some_and(|it| Path::new(&it) == directory))
+    }
+
+    fn file_of(&self, path: &Path, extension: &str) -> PathBuf {
+        self.0.join(name_of(path)).with_extension(extension)
     }
 
     /// The paths of its holder's volumes. `None`: an earlier release has started that container.
@@ -78,10 +124,7 @@ impl VolumeFolder {
 
     /// For whom it has to last. `None`: it expires.
     pub fn owner(&self) -> io::Result<Option<String>> {
-        match fs::read_to_string(self.0.join(OWNER)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => read.map(Some),
-        }
+        read_if_there(&self.0.join(OWNER))
     }
 
     /// Records for whom it has to last, or that it expires again.
@@ -203,7 +246,7 @@ impl VolumeFolder {
 
     /// The name of the daemon's volume for `path`. It is on record before the daemon hears of it.
     pub fn docker_volume(&self, container: &ContainerId, path: &Path) -> io::Result<String> {
-        let file = self.0.join(name_of(path)).with_extension(DOCKER);
+        let file = self.file_of(path, DOCKER);
         if !file.try_exists()? {
             replace(&file, format!("meros-{container}-{}", name_of(path)).as_bytes(), 0o600)?;
         }
@@ -222,6 +265,13 @@ impl VolumeFolder {
             fs::read_dir(&self.0)?.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
         let files = all.into_iter().filter(|it| it.extension().is_some_and(|it| it == DOCKER));
         files.map(fs::read_to_string).collect()
+    }
+}
+
+fn read_if_there(file: &Path) -> io::Result<Option<String>> {
+    match fs::read_to_string(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
     }
 }
 
@@ -267,6 +317,22 @@ mod tests {
         }
         folder.delete_unchanged_copies("/db").unwrap();
         assert_eq!(copies.map(|copy| copy.exists()), [true, false, true]);
+    }
+
+    #[test]
+    fn one_volume_takes_files_over_until_a_container_has_them_again() {
+        let top = tempfile::tempdir().unwrap();
+        let folder = VolumeFolder(top.path().to_owned());
+        let [path, first, second] = ["/data", "/volumes/1", "/volumes/2"].map(Path::new);
+        assert_eq!(folder.files_for(path, first).unwrap(), None);
+        let name = folder.docker_volume(&ContainerId::parse("a").unwrap(), path).unwrap();
+        folder.set_copied(path, first).unwrap();
+        assert_eq!(folder.files_for(path, second).unwrap(), None);
+        assert!(!folder.is_copy_outdated(path, first).unwrap());
+
+        folder.add_path(path).unwrap();
+        assert!(folder.is_copy_outdated(path, first).unwrap());
+        assert_eq!(folder.files_for(path, second).unwrap(), Some(KeptFiles::InDaemon(name)));
     }
 
     #[test]

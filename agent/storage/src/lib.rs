@@ -7,4 +7,5 @@
 
 pub mod image_volumes;
 pub mod limits;
+mod trees;
 pub mod volumes;

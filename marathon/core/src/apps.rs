@@ -307,6 +307,21 @@ impl RunSpec {
         self.labels.get(labels::KEEP_FILES).is_some_and(|it| it == "true")
     }
 
+    /// Whether they keep those files through a restart on their host, while nothing waits to protect them.
+    ///
+    /// That is the default for one instance with a setting of Meros. Marathon's own definitions get a new container
+    /// for each task, and Compose decides for its services.
+    pub(crate) fn keeps_files_in_place(&self) -> bool {
+        if let Some(chosen) = self.labels.get(labels::KEEP_FILES) {
+            return chosen == "auto";
+        }
+        self.instances_max() <= 1
+            && self.pod.is_none()
+            && !self.is_stateless()
+            && self.labels.keys().any(|key| key.starts_with("MEROS_"))
+            && !self.labels.contains_key(labels::COMPOSE_SERVICE)
+    }
+
     /// The name of its priority class, which is one of its labels.
     pub fn priority_class(&self) -> Option<&str> {
         let name = self.labels.get(meros_task::PRIORITY_CLASS_LABEL)?;

@@ -140,8 +140,8 @@ impl LaunchSpec {
 
     /// Where its successor finds what it writes outside volumes, if it asks for that.
     pub fn folder_for_own_files(&self) -> Option<VolumeFolder> {
-        let keeps =
-            self.labels.iter().any(|it| it.key() == labels::KEEP_FILES && it.value() == "true");
+        let mut values = self.labels.iter().filter(|it| it.key() == labels::KEEP_FILES);
+        let keeps = values.any(|it| matches!(it.value(), "true" | "auto"));
         self.image_volumes.clone().filter(|_| keeps).map(VolumeFolder)
     }
 

@@ -66,7 +66,7 @@ impl Volumes {
             let opened = opened.unwrap_or_else(|panic| Err(panic.to_string()));
             let opened = opened.map_err(|why| format!("volume '{}': {why}", name.1))?;
             let read_only = volume.mode() == v1::volume::Mode::Ro;
-            let mount = Mount {
+            let mut mount = Mount {
                 volume: name,
                 source: opened.path,
                 container_path: volume.container_path().to_owned(),
@@ -75,6 +75,8 @@ impl Volumes {
                 seed: opened.is_new.then_some(copies),
                 writer: (!read_only).then(|| writer_of(spec, volume.container_path())),
             };
+            let taken = self.take_over(spec, &mut mount, stop).await;
+            taken.map_err(|why| format!("volume '{}': {why}", mount.volume.1))?;
             let admitted = stop.run_until_cancelled(self.admit_writer(&spec.container, &mount));
             let admitted = admitted.await.ok_or("it was killed")?;
             admitted.map_err(|why| format!("volume '{}': {why}", mount.volume.1))?;

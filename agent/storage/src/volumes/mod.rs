@@ -7,7 +7,7 @@
 //! [`dead_mounts`].
 //!
 //! Missing data is an error once the agent has confirmed the creation. A new directory appears by one rename, with
-//! the image's files (`agent/images/src/seed.rs`).
+//! the image's files (`agent/images/src/seed.rs`), or by a [`takeover`] with those of an earlier task.
 //!
 //! Releases follow from comparing the leader's list of the agent's claims with its containers, so no crash leaves a
 //! claim behind. The other way round, an agent ends the tasks of a volume that the leader knows and that it has no
@@ -37,6 +37,7 @@ mod reports;
 mod state;
 mod stored;
 mod stream;
+mod takeover;
 mod trash;
 mod upkeep;
 mod writers;

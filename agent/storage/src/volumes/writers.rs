@@ -106,7 +106,8 @@ impl Writers {
         for (container, mounts) in containers {
             for mount in mounts.iter().filter(|mount| !mount.read_only) {
                 let unknown = || unknown_writer(container, &mount.container_path);
-                ledger.add(container, mount, mount.writer.clone().unwrap_or_else(unknown));
+                let age = if mount.seed.is_some() { Age::New } else { Age::Old };
+                ledger.add(container, mount, mount.writer.clone().unwrap_or_else(unknown), age);
             }
         }
         Self { ledger: Mutex::new(ledger), ..Self::default() }
@@ -131,11 +132,12 @@ impl Writers {
 }
 
 impl Ledger {
-    fn add(&mut self, container: &ContainerId, mount: &Mount, writer: Writer) {
+    /// `age` counts if this is the volume's first writer.
+    fn add(&mut self, container: &ContainerId, mount: &Mount, writer: Writer, age: Age) {
         let written = self.by_volume.entry(mount.volume.clone()).or_insert_with(|| Written {
             source: mount.source.clone(),
             writers: Vec::new(),
-            age: if mount.seed.is_some() { Age::New } else { Age::Old },
+            age,
             is_recorded: true,
         });
         written.writers.push((container.clone(), writer));
@@ -187,6 +189,8 @@ struct Contents {
     database: Option<&'static str>,
     /// The directory appears when the first container starts.
     is_absent: bool,
+    /// It exists without files, as a new NFS export or host path does.
+    is_empty: bool,
 }
 
 impl Volumes {
@@ -233,7 +237,8 @@ impl Volumes {
                 return Ok(Admission::Postponed);
             }
             let is_first = !ledger.by_volume.contains_key(name);
-            ledger.add(container, mount, writer.clone());
+            let age = if mount.seed.is_some() || contents.is_empty { Age::New } else { Age::Old };
+            ledger.add(container, mount, writer.clone(), age);
             (report, is_first)
         };
         if let Some(why) = self.send_report(name, &report).await?.refusal {
@@ -291,7 +296,10 @@ impl Volumes {
     async fn look_into(&self, source: PathBuf) -> Result<Contents, String> {
         let look = self.folder.run(move |_| {
             let is_absent = source.try_exists().is_ok_and(|exists| !exists);
-            Ok(Contents { database: owner::act(|| Ok(find_database(&source)))?, is_absent })
+            owner::act(|| {
+                let is_empty = source.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+                Ok(Contents { database: find_database(&source), is_absent, is_empty })
+            })
         });
         timeout(LOOK_WAIT_MAX, look).await.map_err(|_| "its file system doesn't answer")?
     }

@@ -1,8 +1,10 @@
 //! Which of a definition's files outside named and persistent volumes are *state*, and have to last.
 
-use std::path::Path;
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
 
 use meros_objects::kinds::volume::{SentFiles, Writer, expected_database};
+use meros_placement::{Constraint, Operator};
 use meros_proto::docker_mounts::{Mount, MountKind, Volume};
 use meros_proto::labels::{FILES, STATELESS};
 
@@ -41,21 +43,33 @@ fn may_hold_data(host_path: &str) -> bool {
         && !OF_SYSTEM.iter().any(|top| path.starts_with(top))
 }
 
-/// Where an option of `docker run` mounts a writable host path that may hold data.
-fn host_data_of(Parameter { key, value }: &Parameter) -> Option<String> {
-    match key.as_str() {
-        "volume" => Volume::parse(value)
-            .ok()
-            .filter(|volume| {
-                !volume.is_read_only() && volume.host_path().is_some_and(may_hold_data)
-            })
-            .map(|volume| volume.target.to_owned()),
-        "mount" => Mount::parse(value)
-            .ok()
-            .filter(|mount| mount.kind == MountKind::Bind && mount.read_only != Some(true))
-            .filter(|mount| mount.source.as_deref().is_some_and(may_hold_data))
-            .map(|mount| mount.target),
-        _ => None,
+/// A host path that a container has writable.
+struct HostMount {
+    source: PathBuf,
+    target: String,
+}
+
+impl HostMount {
+    /// `None` unless it may hold data.
+    fn new(source: &str, target: &str) -> Option<Self> {
+        (may_hold_data(source) && !is_scratch(target))
+            .then(|| Self { source: source.into(), target: target.to_owned() })
+    }
+
+    /// The one that an option of `docker run` asks for.
+    fn of_option(Parameter { key, value }: &Parameter) -> Option<Self> {
+        match key.as_str() {
+            "volume" => {
+                let volume = Volume::parse(value).ok().filter(|volume| !volume.is_read_only())?;
+                Self::new(volume.host_path()?, volume.target)
+            }
+            "mount" => {
+                let mount = Mount::parse(value).ok()?;
+                let is_writable = mount.kind == MountKind::Bind && mount.read_only != Some(true);
+                Self::new(&mount.source.filter(|_| is_writable)?, &mount.target)
+            }
+            _ => None,
+        }
     }
 }
 
@@ -78,18 +92,49 @@ impl RunSpec {
 
     /// Where its containers have the writable host paths that may hold data.
     pub(crate) fn host_data(&self) -> impl Iterator<Item = String> {
-        let of_app = self.volumes().iter().filter(|volume| {
-            matches!(&volume.source, VolumeSource::Host(path) if may_hold_data(path))
-                && !volume.read_only
-                && self.pod.is_none()
+        self.host_mounts().map(|mount| mount.target)
+    }
+
+    fn host_mounts(&self) -> impl Iterator<Item = HostMount> {
+        let writable = self.volumes().iter().filter(|it| !it.read_only && self.pod.is_none());
+        let of_app = writable.filter_map(|volume| match &volume.source {
+            VolumeSource::Host(path) => HostMount::new(path, &volume.container_path),
+            _ => None,
         });
         let mounts = self.containers().iter().flat_map(|container| &container.mounts);
         let of_pod = mounts
-            .filter(|mount| !mount.read_only && mount.host.as_deref().is_some_and(may_hold_data));
-        let all = of_app.map(|volume| &*volume.container_path);
-        let all = all.chain(of_pod.map(|mount| &*mount.path)).map(str::to_owned);
+            .filter(|mount| !mount.read_only)
+            .filter_map(|mount| HostMount::new(mount.host.as_deref()?, &mount.path));
         let parameters = self.docker().into_iter().flat_map(|docker| &docker.parameters);
-        all.chain(parameters.filter_map(host_data_of)).filter(|path| !is_scratch(path))
+        of_app.chain(of_pod).chain(parameters.filter_map(HostMount::of_option))
+    }
+
+    fn host_databases(&self) -> impl Iterator<Item = HostMount> {
+        self.host_mounts().filter(|mount| self.has_database_at(&mount.target))
+    }
+
+    /// Whether it keeps a database in a host path, so that a second instance on that host would damage it.
+    pub(crate) fn has_host_database(&self) -> bool {
+        !self.is_stateless() && self.host_databases().next().is_some()
+    }
+
+    /// Whether `other` runs the same image, with a database in the same host path.
+    pub(crate) fn shares_host_database_with(&self, other: &Self) -> bool {
+        let has_its_path =
+            |theirs: HostMount| self.host_databases().any(|own| own.source == theirs.source);
+        let has_its_image = |theirs| self.tasks().any(|own| own.repository() == theirs);
+        other.host_databases().any(has_its_path)
+            && other.tasks().map(Self::repository).any(has_its_image)
+    }
+
+    /// Its constraints, and the one that such a database needs.
+    pub(crate) fn all_constraints(&self) -> Cow<'_, [Constraint]> {
+        let mut all = Cow::from(&self.constraints);
+        if self.has_host_database() {
+            let field = "hostname".to_owned();
+            all.to_mut().push(Constraint { field, operator: Operator::Unique, value: None });
+        }
+        all
     }
 
     /// The sent files to whose copies its containers may write data.

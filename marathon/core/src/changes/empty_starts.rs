@@ -31,8 +31,8 @@ impl Marathon {
             }
             let (Some(old), Some(new)) = (&change.before, &change.after) else { continue };
             if old.revision() != new.revision() || new.instances == 0 {
-                found
-                    .extend(self.instances.of(app).filter_map(|it| lost_files(it, old, new)).min());
+                let lost = self.instances.of(app).filter_map(|it| lost_files(self, it, old, new));
+                found.extend(lost.min());
             }
             let stateful = self.instances.of(app).find(|instance| has_data(instance));
             if let Some(instance) = stateful.filter(|_| !new.is_stateless()) {
@@ -128,10 +128,15 @@ impl Marathon {
 }
 
 /// The files that an instance loses when its task ends because `new` follows `old`.
-fn lost_files(instance: &Instance, old: &RunSpec, new: &RunSpec) -> Option<EmptyStart> {
+fn lost_files(
+    marathon: &Marathon,
+    instance: &Instance,
+    old: &RunSpec,
+    new: &RunSpec,
+) -> Option<EmptyStart> {
     let app = instance.image_home.as_ref().map(|_| new.id.clone())?;
     let loses_data = match instance.has_state() {
-        true => new.is_stateless() || hidden_paths(instance, new).next().is_some(),
+        true => new.is_stateless() || hidden_paths(marathon, instance, new).next().is_some(),
         false => {
             !old.keeps_files() && !old.is_stateless() && instance.has_image_data(&instance.spec)
         }

@@ -53,7 +53,7 @@ fn is_replaceable(instance: &Instance) -> bool {
     spec.unreachable == at_once
         && !spec.global
         && spec.volumes().is_empty()
-        && instance.image_home.is_none()
+        && !instance.has_protected_files()
         && !instance.has_state()
         && instance.number().is_none()
         && instance.task.is_some()

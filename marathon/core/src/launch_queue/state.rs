@@ -65,7 +65,7 @@ impl LaunchQueue {
             _ => {
                 let needs =
                     crate::tasks::runtime_needs(spec).confined(self.confined_roles.get(&spec.role));
-                Arc::new(Rules::of(&spec.constraints).needing(needs))
+                Arc::new(Rules::of(&spec.all_constraints()).needing(needs))
             }
         }
     }

@@ -1,7 +1,8 @@
 //! Affinity and anti-affinity between apps.
 //!
 //! A required anti-affinity also keeps the other app away, if both are in the same top-level group.
-//! Beyond it, a definition could block apps that its author may not change.
+//! Beyond it, a definition could block apps that its author may not change. Only databases that share a host path
+//! keep away from each other everywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,8 +60,18 @@ impl Relations {
                 .filter(|rule| rule.is_anti && rule.is_required && rule.app == spec.id.as_str())
                 .map(|rule| (source.id.clone(), rule.clone()))
         });
-        own_relations(spec).chain(mirrored).collect()
+        own_relations(spec).chain(mirrored).chain(database_relations(spec, root)).collect()
     }
+}
+
+/// Keeps a database away from the apps that have one in the same host path, as after a rename.
+pub(super) fn database_relations(spec: &RunSpec, root: &Root) -> impl Iterator<Item = Relation> {
+    let all = spec.has_host_database().then(|| root.apps.values()).into_iter().flatten();
+    let twins = all.filter(|other| other.id != spec.id && spec.shares_host_database_with(other));
+    twins.map(|twin| {
+        let (app, field) = (twin.id.to_string(), Some("hostname".to_owned()));
+        (twin.id.clone(), Affinity { app, field, is_anti: true, is_required: true })
+    })
 }
 
 /// Where apps are, as far as the rules of one round ask: by app, field and `is_anti`.

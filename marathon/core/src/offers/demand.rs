@@ -224,7 +224,7 @@ impl Marathon {
         let may_be_bound = spec.has_named_volumes() || self.returning.count(&spec.id) > 0;
         let next = may_be_bound.then(|| self.next_instances(spec));
         let homes = next.filter(|it| it.free.is_none());
-        if spec.constraints.is_empty()
+        if spec.all_constraints().is_empty()
             && homes.is_none()
             && spec.placement.affinities.is_empty()
             && self.connection.region().is_none()
@@ -290,7 +290,7 @@ impl DemandSource<Key> for Source<'_> {
                 || marathon.placer.surveys.contains_key(&(spec.id.clone(), spec.revision()));
             (count, marathon.qualifying(&spec), is_delayed)
         };
-        let is_unique = spec.constraints.iter().any(|it| it.operator == Operator::Unique);
+        let is_unique = spec.all_constraints().iter().any(|it| it.operator == Operator::Unique);
         Some(Waiting {
             role: spec.role.clone(),
             count,

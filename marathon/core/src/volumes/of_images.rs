@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meros_proto::ids::AgentId;
-use meros_proto::labels::{IMAGE_VOLUMES, REVISION};
+use meros_proto::labels::{IMAGE_VOLUMES, KEEP_FILES, REVISION};
 use meros_proto::time::Now;
 use meros_proto::v1;
 
@@ -76,12 +76,23 @@ impl Instance {
         }
         let value = self.image_volume_label(task.name());
         let labels = &mut task.labels.get_or_insert_default().labels;
-        labels.push(v1::Label { key: Some(IMAGE_VOLUMES.to_owned()), value: Some(value) });
+        let label = |key: &str, value| v1::Label { key: Some(key.to_owned()), value: Some(value) };
+        labels.push(label(IMAGE_VOLUMES, value));
         // Its state outlasts an update, but its other files must not.
-        let revision = self.spec.keeps_files().then(|| self.spec.revision().to_string());
-        labels.extend(
-            revision.map(|it| v1::Label { key: Some(REVISION.to_owned()), value: Some(it) }),
-        );
+        if self.spec.keeps_files() || self.spec.keeps_files_in_place() {
+            labels.push(label(REVISION, self.spec.revision().to_string()));
+        }
+        if self.spec.keeps_files_in_place() && !self.spec.labels.contains_key(KEEP_FILES) {
+            labels.push(label(KEEP_FILES, "auto".to_owned()));
+        }
+    }
+
+    /// Whether its agent keeps files that are worth waiting for a host that seems dead.
+    pub(crate) fn has_protected_files(&self) -> bool {
+        self.image_home.as_ref().is_some_and(|home| {
+            !self.spec.keeps_files_in_place()
+                || home.paths.as_ref().is_none_or(|paths| !paths.is_empty())
+        })
     }
 
     /// The values of that label, one for each of its tasks.

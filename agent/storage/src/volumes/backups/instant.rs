@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meros_agent_containers::containerizer::Freezable;
-use meros_archive::changes::{Mirror, Tree, is_broken, settle};
+use meros_archive::changes::{Mirror, is_broken, settle};
 use meros_images::owner;
 use meros_runtime::private;
 use tokio_util::sync::CancellationToken;
@@ -165,15 +165,7 @@ fn copy_in_rounds(
     pairs: &[(PathBuf, PathBuf)],
     is_cancelled: impl Fn() -> bool + Clone + Send + Sync + 'static,
 ) -> io::Result<Vec<Mirror>> {
-    let open = |directory: &Path| {
-        let enter = |work: &mut dyn FnMut()| {
-            owner::act(|| {
-                work();
-                Ok(())
-            })
-        };
-        Tree::open(directory, enter, Box::new(is_cancelled.clone()))
-    };
+    let open = |directory: &Path| crate::trees::open_as_owner(directory, is_cancelled.clone());
     let mut mirrors = Vec::new();
     for (original, copy) in pairs {
         private::make_folder(copy)?;

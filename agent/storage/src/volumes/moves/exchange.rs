@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meros_archive::changes::Tree;
-use meros_images::owner;
 use tokio::sync::mpsc;
 
 pub const MOVE_MEDIA_TYPE: &str = "application/vnd.meros.volume-changes";
@@ -19,11 +18,5 @@ pub(super) const PIECES_QUEUED: usize = 8;
 
 /// Its readings end when the connection of `output` does.
 pub(super) fn open_tree(data: &Path, output: mpsc::Sender<Bytes>) -> io::Result<Tree> {
-    let enter = |work: &mut dyn FnMut()| {
-        owner::act(|| {
-            work();
-            Ok(())
-        })
-    };
-    Tree::open(data, enter, Box::new(move || output.is_closed()))
+    crate::trees::open_as_owner(data, move || output.is_closed())
 }

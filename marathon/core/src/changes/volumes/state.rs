@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use meros_objects::kinds::volume::Volume;
+
 use crate::apps::RunSpec;
 use crate::changes::Draft;
 use crate::instances::Instance;
@@ -61,12 +63,12 @@ fn obstacle(
         return Some(("/containers", why));
     }
     let are_paths_known = instance.image_home.as_ref().is_some_and(|home| home.paths.is_some());
-    let path = hidden_paths(instance, new)
+    let path = hidden_paths(marathon, instance, new)
         .filter(|path| are_paths_known || instance.spec.has_database_at(path))
         .find(|path| !brings_data(marathon, instance, new, path))?;
     let why = format!(
-        "the new mount would hide the files that {app} has in its image's VOLUME {path}: first copy \
-         them with `meros cp`, or dump its database"
+        "the new mount would hide the files that {app} has in its image's VOLUME {path}: a new named \
+         volume without options at exactly that path takes them over"
     );
     Some(("/container/volumes", why))
 }
@@ -91,8 +93,24 @@ fn brings_data(marathon: &Marathon, instance: &Instance, new: &RunSpec, path: &s
         })
 }
 
-/// The `VOLUME`s of an instance over which `new` mounts something. If its agent hasn't named them, any new mount may.
+/// Whether `new` has a volume at `path` that the instance's agent creates, and fills with the files that it keeps.
+fn takes_over(marathon: &Marathon, instance: &Instance, new: &RunSpec, path: &str) -> bool {
+    let (table, namespace) = (marathon.objects.table(), marathon.namespace_of(new));
+    new.writes().iter().any(|write| {
+        let (volume, name) = (write.volume, write.volume.name_for(instance.number()));
+        let is_unused = table.volume(namespace, &name).is_none_or(|status| status.agent.is_none());
+        Path::new(write.path) == Path::new(path)
+            && volume.options.is_empty()
+            && volume.written.is_none()
+            && (new.instances <= 1 || (new.ordered.is_some() && !volume.shared))
+            && table.spec::<Volume>(namespace, &name).is_none_or(|spec| spec.is_directory())
+            && is_unused
+    })
+}
+
+/// The `VOLUME`s of an instance that a mount of `new` hides. If its agent hasn't named them, any new mount may.
 pub(crate) fn hidden_paths<'a>(
+    marathon: &'a Marathon,
     instance: &'a Instance,
     new: &'a RunSpec,
 ) -> impl Iterator<Item = &'a str> {
@@ -101,5 +119,8 @@ pub(crate) fn hidden_paths<'a>(
         Some(None) => new.mount_points().collect(),
         None => Vec::new(),
     };
-    paths.into_iter().filter(|path| new.mounts_over(path) && !instance.spec.mounts_over(path))
+    paths
+        .into_iter()
+        .filter(|path| new.mounts_over(path) && !instance.spec.mounts_over(path))
+        .filter(|path| !takes_over(marathon, instance, new, path))
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use meros_marathon_core::Marathon;
 use meros_marathon_core::apps::{
-    Engine, Ordered, Parameter, Rollout, RunSpec, UpgradeStrategy, Volume, VolumeSource,
+    Engine, NamedVolume, Ordered, Parameter, Rollout, RunSpec, UpgradeStrategy, Volume,
+    VolumeSource,
 };
 use meros_marathon_core::input::{Input, KillMode, KillTargets, RootChange};
 use meros_marathon_core::output::{Call, ChangeError, EmptyStart};
@@ -380,6 +381,64 @@ fn a_change_that_replaces_a_sent_file_says_so() {
 fn no_new_mount_hides_plain_files() {
     let spec = with_image("/with-volume-notes", "notes", 1);
     Case::new(spec.clone()).refuse(with_host_path(spec, "/srv/notes", "/data"));
+}
+
+#[test]
+fn a_new_volume_at_the_path_of_a_database_takes_it_over_on_its_host() {
+    let with_volume = |mut spec: RunSpec, path: &str, options| {
+        let named = NamedVolume { name: "db".into(), options, shared: false, written: None };
+        let source = VolumeSource::Named(named);
+        let volume = Volume { container_path: path.to_owned(), read_only: false, source };
+        spec.container.as_mut().unwrap().volumes.push(volume);
+        spec
+    };
+    let spec = with_image("/with-volume-postgres", "postgres", 1);
+    let mut case = Case::new(spec.clone());
+    let places = case.places();
+    case.refuse(with_volume(spec.clone(), "/var/lib/postgresql", Vec::new()));
+    let empty = Parameter { key: "nocopy".into(), value: "true".into() };
+    case.refuse(with_volume(spec.clone(), POSTGRES_DATA, vec![empty]));
+    assert_eq!(case.apply(put(with_volume(spec, POSTGRES_DATA, Vec::new()))), []);
+    assert_eq!((case.places(), case.world.master.launched.len()), (places, 2));
+}
+
+#[test]
+fn no_two_databases_have_the_same_path_of_one_host() {
+    let database = |name, instances, host| {
+        with_host_path(with_image(name, "postgres", instances), host, POSTGRES_DATA)
+    };
+    let mut case = Case::new(database("/first", 1, "/srv/db"));
+    for spec in [database("/first", 2, "/srv/db"), database("/renamed", 2, "/srv/db/")] {
+        send(&mut case.world, &put(spec), false).unwrap();
+        case.world.run_for(MINUTE);
+    }
+    let both = std::iter::zip(case.world.counts("/first"), case.world.counts("/renamed"));
+    assert_eq!(Vec::from_iter(both.map(|(first, renamed)| first + renamed)), [1, 1, 1]);
+    send(&mut case.world, &put(database("/other", 3, "/srv/other")), false).unwrap();
+    case.world.run_for(MINUTE);
+    assert_eq!(case.world.counts("/other"), [1, 1, 1]);
+}
+
+#[test]
+fn one_instance_with_a_setting_of_meros_keeps_its_own_files_in_place() {
+    let setting = ("MEROS_ENV_PREFIX", "MARATHON_");
+    for (instances, labels, expected) in [
+        (1, vec![setting], Some("auto")),
+        (2, vec![setting], None),
+        (1, vec![], None),
+        (1, vec![setting, ("MEROS_STATELESS", "true")], None),
+        (1, vec![setting, ("MEROS_COMPOSE_SERVICE", "web")], None),
+        (1, vec![("MEROS_KEEP_FILES", "false")], Some("false")),
+    ] {
+        let mut spec = with_image("/with-volume-sent", "notes", instances);
+        spec.labels.extend(labels.iter().map(|(key, value)| (key.to_string(), value.to_string())));
+        let case = Case::new(spec);
+        let task = case.world.calls.iter().flat_map(Call::tasks).next().unwrap();
+        let mut all = task.labels.as_ref().unwrap().labels.iter();
+        let found = all.find(|label| label.key() == "MEROS_KEEP_FILES");
+        assert_eq!(found.map(meros_proto::v1::Label::value), expected, "{labels:?}");
+        assert!(case.kept().is_empty());
+    }
 }
 
 #[test]
