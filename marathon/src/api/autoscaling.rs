@@ -1,6 +1,6 @@
 //! Shows the autoscaler's last decisions, in `/v2/statuses` and on an app's page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_api::apps;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::autoscaler::Decision;
@@ -23,7 +23,7 @@ pub(super) fn status(view: &View, app: &RunSpec) -> Option<apps::Autoscale> {
     })
 }
 
-pub(super) fn panel(view: &View, app: &RunSpec) -> Option<Markup> {
+pub(super) fn panel(view: &View, app: &RunSpec) -> Option<Html> {
     let (settings, report) = (app.autoscale.as_ref()?, view.autoscaling.get(&app.id));
     let shown = |it: &Decision| {
         let outcome = html! {

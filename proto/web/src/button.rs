@@ -1,6 +1,6 @@
 //! Buttons that call an API. `assets/buttons.js` reads their description.
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -67,10 +67,12 @@ impl Button {
     }
 }
 
-impl Render for Button {
-    fn render(&self) -> Markup {
+impl ToHtml for Button {
+    fn append_html_to(&self, output: &mut Output) {
         let call = serde_json::to_string(self).expect("all keys are strings");
-        html! { button.danger[self.danger] type="button" data-call=(call) { (self.label) } }
+        output.push(
+            html! { button.danger[self.danger] type="button" data-call=(call) { (self.label) } },
+        );
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_api::previews::{self, Change};
 use serde_json::Value;
 use similar::TextDiff;
@@ -33,7 +33,7 @@ pub fn change(id: &str, before: Option<&Value>, after: Option<&Value>) -> Change
     Change::new(id, action, Some(without_values(before, after)))
 }
 
-pub fn show(unified: &str) -> Markup {
+pub fn show(unified: &str) -> Html {
     html! {
         pre.diff {
             @for line in unified.lines().skip(1) {

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 #[derive(Debug, Clone)]
@@ -28,14 +28,14 @@ impl Link {
         matches!(&*scheme, "http" | "https").then(|| Self::new(text, url))
     }
 
-    pub fn as_button(&self) -> Markup {
+    pub fn as_button(&self) -> Html {
         html! { a.button href=(self.url) { (self.text) } }
     }
 }
 
-impl Render for Link {
-    fn render(&self) -> Markup {
-        html! { a href=(self.url) { (self.text) } }
+impl ToHtml for Link {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! { a href=(self.url) { (self.text) } });
     }
 }
 
@@ -62,7 +62,7 @@ mod tests {
             assert!(Link::foreign("a", url).is_none(), "{url}");
         }
         assert!(Link::foreign("a", "HTTPS://a").is_some());
-        let link = Link::to("<b>", "/ui/app", "/a&b=\"#").render().0;
+        let link = Link::to("<b>", "/ui/app", "/a&b=\"#").to_html().into_string();
         assert_eq!(link, r#"<a href="/ui/app?id=/a%26b%3D%22%23">&lt;b&gt;</a>"#);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{self, HeaderValue};
 use http::{Response, StatusCode};
-use maud::{DOCTYPE, Markup, Render, html};
+use maud::{DOCTYPE, Html, ToHtml, html};
 use meros_proto::versions::MEROS_VERSION;
 
 use crate::changes::Changes;
@@ -27,9 +27,9 @@ pub struct Page {
     section: &'static str,
     /// Pages between the section and this one.
     parents: Vec<Link>,
-    state: Markup,
-    buttons: Vec<Markup>,
-    parts: Vec<Markup>,
+    state: Html,
+    buttons: Vec<Html>,
+    parts: Vec<Html>,
     script: Option<&'static str>,
     /// Another stream of changes than its site's. Empty for none.
     changes: Option<&'static str>,
@@ -72,14 +72,14 @@ impl Page {
     }
 
     /// Adds a control next to the title, if it applies and the user may use it.
-    pub fn button(mut self, is_shown: bool, button: impl Render) -> Self {
-        self.buttons.extend(is_shown.then(|| button.render()));
+    pub fn button(mut self, is_shown: bool, button: impl ToHtml) -> Self {
+        self.buttons.extend(is_shown.then(|| button.to_html()));
         self
     }
 
     /// Appends content, which may be empty.
-    pub fn with(mut self, part: impl Render) -> Self {
-        self.parts.push(part.render());
+    pub fn with(mut self, part: impl ToHtml) -> Self {
+        self.parts.push(part.to_html());
         self
     }
 
@@ -173,7 +173,7 @@ impl Site {
         response
     }
 
-    fn sidebar(&self, page: &Page) -> Markup {
+    fn sidebar(&self, page: &Page) -> Html {
         html! {
             header {
                 a.skip href="#main" { "Skip to content" }
@@ -208,7 +208,7 @@ impl Site {
         }
     }
 
-    fn heading(&self, page: &Page) -> Markup {
+    fn heading(&self, page: &Page) -> Html {
         let entry = self.entries.iter().find(|it| it.has(page));
         let sections = entry.map_or(&[][..], |it| &it.sections);
         let section = sections.iter().find(|it| it.0 == page.section && it.0 != page.title);
@@ -264,7 +264,7 @@ pub fn sign_in_page() -> Response<Bytes> {
     document("Meros", &["session.js"], &body)
 }
 
-fn document(title: &str, scripts: &[&str], body: &Markup) -> Response<Bytes> {
+fn document(title: &str, scripts: &[&str], body: &Html) -> Response<Bytes> {
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -285,7 +285,7 @@ fn document(title: &str, scripts: &[&str], body: &Markup) -> Response<Bytes> {
         .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
         .header(header::REFERRER_POLICY, "same-origin")
         .header(header::CACHE_CONTROL, "no-store")
-        .body(document.0.into())
+        .body(document.into_string().into())
         .expect("the headers are constants")
 }
 

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use http::header::COOKIE;
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 /// Set by `assets/menu.js`.
 const CHOICE_COOKIE: &str = "meros-namespace=";
@@ -62,9 +62,9 @@ impl Scope {
     }
 }
 
-impl Render for Scope {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for Scope {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! {
             @if self.offered.len() > 1 {
                 select #namespace aria-label="Namespace" {
                     option value="" { "All namespaces" }
@@ -73,7 +73,7 @@ impl Render for Scope {
                     }
                 }
             }
-        }
+        });
     }
 }
 

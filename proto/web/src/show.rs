@@ -1,6 +1,6 @@
 //! Small parts of pages: states, times, amounts, summaries.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use meros_proto::time::Timestamp;
 use meros_proto::v1::TaskState;
 use serde_json::Value;
@@ -13,10 +13,15 @@ macro_rules! facts {
     };
 }
 
-pub fn facts(facts: &[(&str, Markup)]) -> Markup {
+/// `Html` shows its text only to its owner.
+pub(crate) fn is_empty(html: &Html) -> bool {
+    html.clone().into_string().is_empty()
+}
+
+pub fn facts(facts: &[(&str, Html)]) -> Html {
     html! {
         dl.facts {
-            @for (name, value) in facts.iter().filter(|(_, value)| !value.0.is_empty()) {
+            @for (name, value) in facts.iter().filter(|(_, value)| !is_empty(value)) {
                 div { dt { (name) } dd { (value) } }
             }
         }
@@ -24,7 +29,7 @@ pub fn facts(facts: &[(&str, Markup)]) -> Markup {
 }
 
 /// A state in lower case, coloured by whether it needs attention.
-pub fn state(name: &str) -> Markup {
+pub fn state(name: &str) -> Html {
     html! { span class={ "state " (tone(name)) } { (name) } }
 }
 
@@ -59,7 +64,7 @@ pub fn constant(name: &str) -> String {
 }
 
 /// The browser shows it relative to the present.
-pub fn time(at: Timestamp) -> Markup {
+pub fn time(at: Timestamp) -> Html {
     html! { time datetime=(at) { (at) } }
 }
 
@@ -104,7 +109,7 @@ pub fn size(cpus: f64, mem: f64) -> String {
 }
 
 /// `text` above a bar that illustrates it. Each part is a tone and its share of `total`.
-pub fn bar(text: &str, parts: &[(&str, f64)], total: f64) -> Markup {
+pub fn bar(text: &str, parts: &[(&str, f64)], total: f64) -> Html {
     let total = total.max(parts.iter().map(|part| part.1).sum()).max(f64::MIN_POSITIVE);
     let percent = |value: f64| format!("{:.1}%", value / total * 100.0);
     html! {
@@ -120,32 +125,32 @@ pub fn bar(text: &str, parts: &[(&str, f64)], total: f64) -> Markup {
     }
 }
 
-pub fn usage(used: f64, total: f64, unit: fn(f64) -> String) -> Markup {
+pub fn usage(used: f64, total: f64, unit: fn(f64) -> String) -> Html {
     let tone = if used > total * 0.9 { "warn" } else { "busy" };
     bar(&format!("{} of {}", unit(used), unit(total)), &[(tone, used)], total)
 }
 
 /// A large figure, for a `div.cards`.
-pub fn card(title: impl Render, figure: &str, detail: impl Render) -> Markup {
+pub fn card(title: impl ToHtml, figure: &str, detail: impl ToHtml) -> Html {
     html! { div.card { div { (title) } strong { (figure) } div.dim { (detail) } } }
 }
 
 /// A name with a smaller second line.
-pub fn described(name: impl Render, detail: &str) -> Markup {
+pub fn described(name: impl ToHtml, detail: &str) -> Html {
     html! { (name) small.clipped title=(detail) { (detail) } }
 }
 
 /// Any number of items, separated by commas. Also for an `Option`.
-pub fn list<T: Render>(items: impl IntoIterator<Item = T>) -> Markup {
+pub fn list<T: ToHtml>(items: impl IntoIterator<Item = T>) -> Html {
     html! { @for (index, item) in items.into_iter().enumerate() { @if index > 0 { ", " } (item) } }
 }
 
-pub fn code(text: &str) -> Markup {
+pub fn code(text: &str) -> Html {
     html! { @if !text.is_empty() { code { (text) } } }
 }
 
 /// A line for a shell, or arguments as one would type them there.
-pub fn command(line: Option<&str>, arguments: &[String]) -> Markup {
+pub fn command(line: Option<&str>, arguments: &[String]) -> Html {
     let is_plain = |it: char| it.is_alphanumeric() || "_-./:=@,+".contains(it);
     let quoted =
         arguments.iter().map(|word| match !word.is_empty() && word.chars().all(is_plain) {
@@ -155,12 +160,12 @@ pub fn command(line: Option<&str>, arguments: &[String]) -> Markup {
     code(&Vec::from_iter(line.map(str::to_owned).into_iter().chain(quoted)).join(" "))
 }
 
-pub fn labels<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Markup {
+pub fn labels<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Html {
     list(labels.into_iter().map(|(key, value)| code(&format!("{key}={value}"))))
 }
 
 /// Filled by `output.js`.
-pub fn output() -> Markup {
+pub fn output() -> Html {
     html! {
         div #output data-keep {
             div.toolbar {
@@ -183,20 +188,20 @@ pub fn output() -> Markup {
 pub const OUTPUTS_MAX: usize = 20;
 
 /// The same for several tasks of `framework`, each with its id and a short name.
-pub fn outputs(framework: &str, tasks: &[(String, String)]) -> Markup {
+pub fn outputs(framework: &str, tasks: &[(String, String)]) -> Html {
     let source = serde_json::json!({"framework": framework, "tasks": tasks});
     html! { div #outputs data-source=(source.to_string()) hidden[tasks.is_empty()] { (output()) } }
 }
 
 /// Where `task.js` puts the addresses of a running task's app.
-pub fn addresses(framework: &str, task: Option<&str>) -> Markup {
+pub fn addresses(framework: &str, task: Option<&str>) -> Html {
     let source =
         task.map(|id| crate::url("/ui/task/addresses", &[("id", id), ("framework", framework)]));
     html! { @if let Some(source) = source { div #addresses data-source=(source) { div data-keep {} } } }
 }
 
 /// Folded at first.
-pub fn definition(json: &Value) -> Markup {
+pub fn definition(json: &Value) -> Html {
     html! { details { summary { "Definition" } pre { (format!("{json:#}")) } } }
 }
 
@@ -209,6 +214,6 @@ mod tests {
         let numbers = [0.0, 0.126, 100.0, 1000.0, 123_456.5, 1e6].map(number);
         assert_eq!(numbers, ["0", "0.13", "100", "1,000", "123,456.5", "1,000,000"]);
         assert_eq!([0.0, 1536.0].map(mebibytes), ["0\u{a0}MiB", "1.5\u{a0}GiB"]);
-        assert!(bar("", &[("good", 0.0)], 0.0).0.contains(r#"x="0.0%" width="0.0%""#));
+        assert!(bar("", &[("good", 0.0)], 0.0).into_string().contains(r#"x="0.0%" width="0.0%""#));
     }
 }

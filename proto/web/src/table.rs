@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use meros_runtime::http::Query;
 
 use crate::link::url;
@@ -58,7 +58,7 @@ pub struct Table<'a> {
     states: Option<&'a [&'a str]>,
     orders: &'a [&'a str],
     /// Without this text an empty table is left out.
-    empty: Option<Markup>,
+    empty: Option<Html>,
 }
 
 impl<'a> Table<'a> {
@@ -81,15 +81,15 @@ impl<'a> Table<'a> {
         Self { orders, ..self }
     }
 
-    pub fn or(self, empty: impl Render) -> Self {
-        Self { empty: Some(empty.render()), ..self }
+    pub fn or(self, empty: impl ToHtml) -> Self {
+        Self { empty: Some(empty.to_html()), ..self }
     }
 
     pub fn rows<T>(
         self,
         items: impl IntoIterator<Item = T>,
-        row: impl FnMut(T) -> Vec<Markup>,
-    ) -> Markup {
+        row: impl FnMut(T) -> Vec<Html>,
+    ) -> Html {
         let mut items = Vec::from_iter(items);
         let total = items.len();
         self.visible_rows(total, items.drain(self.visible(total)).map(row).collect())
@@ -100,8 +100,8 @@ impl<'a> Table<'a> {
         self,
         items: impl IntoIterator<Item = T>,
         key: impl Fn(&T) -> K,
-        row: impl FnMut(&T) -> Vec<Markup>,
-    ) -> Markup {
+        row: impl FnMut(&T) -> Vec<Html>,
+    ) -> Html {
         let items = Vec::from_iter(items);
         let mut order: Vec<(K, usize)> = items.iter().map(key).zip(0..).collect();
         let visible = self.visible(items.len());
@@ -123,12 +123,12 @@ impl<'a> Table<'a> {
     }
 
     /// Renders the table from only its [`visible`](Self::visible) rows.
-    pub fn visible_rows(&self, total: usize, rows: Vec<Vec<Markup>>) -> Markup {
+    pub fn visible_rows(&self, total: usize, rows: Vec<Vec<Html>>) -> Html {
         let is_filtered = self.states.is_some() && !Search::of(self.query).is_empty();
         let content = match (total, &self.empty) {
             (0, _) if is_filtered => html! { p.empty { "Nothing matches the search." } },
             (0, Some(empty)) => html! { p.empty { (empty) } },
-            (0, None) => return Markup::default(),
+            (0, None) => return Html::default(),
             _ => html! { (self.table(&rows)) (self.pager(total)) },
         };
         html! {
@@ -142,9 +142,10 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn table(&self, rows: &[Vec<Markup>]) -> Markup {
-        let is_used =
-            |at: &usize| rows.iter().any(|row| row.get(*at).is_some_and(|cell| !cell.0.is_empty()));
+    fn table(&self, rows: &[Vec<Html>]) -> Html {
+        let is_used = |at: &usize| {
+            rows.iter().any(|row| row.get(*at).is_some_and(|cell| !crate::show::is_empty(cell)))
+        };
         let used: Vec<usize> = (0..self.columns.len()).filter(is_used).collect();
         html! {
             table aria-label=(self.title) {
@@ -163,7 +164,7 @@ impl<'a> Table<'a> {
     }
 
     /// The form alone, for a page that shows its findings in another way.
-    pub fn search_form(&self, states: &[&str]) -> Markup {
+    pub fn search_form(&self, states: &[&str]) -> Html {
         let label = format!("Search {}", self.title.to_lowercase());
         let chosen = self.query.get("state");
         html! {
@@ -190,7 +191,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn pager(&self, total: usize) -> Markup {
+    fn pager(&self, total: usize) -> Html {
         let Range { start, end } = self.visible(total);
         let link = |page: usize| {
             let page = page.to_string();

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_batch_core::Batch;
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::ParentResult;
@@ -42,7 +42,7 @@ pub(super) async fn all(cx: Context<'_>) -> Outcome<Page> {
 }
 
 /// Empty for a job without dependencies.
-pub(super) async fn around(cx: Context<'_>, id: &str) -> Outcome<Markup> {
+pub(super) async fn around(cx: Context<'_>, id: &str) -> Outcome<Html> {
     let (start, id) = (id.to_owned(), id.to_owned());
     let read = move |batch: &mut Batch| {
         let ids = nearest(start, READ_MAX, |id| {
@@ -71,8 +71,8 @@ pub(super) async fn around(cx: Context<'_>, id: &str) -> Outcome<Markup> {
 
 async fn render(
     jobs: Vec<Summary>,
-    draw: impl FnOnce(&Dependencies) -> Markup + Send + 'static,
-) -> Outcome<Markup> {
+    draw: impl FnOnce(&Dependencies) -> Html + Send + 'static,
+) -> Outcome<Html> {
     let drawn = spawn_blocking(move || draw(&Dependencies::between(jobs))).await;
     drawn.map_err(|_| ApiError::overloaded().into())
 }
@@ -96,7 +96,7 @@ impl Dependencies {
         nearest(job, usize::MAX, |it| [&self.parents[*it][..], &self.children[*it]].concat())
     }
 
-    fn found_by(&self, search: &Search) -> Markup {
+    fn found_by(&self, search: &Search) -> Html {
         let is_found = |job: &Summary| search.matches(job.state, &[&job.spec.id]);
         let (mut seen, mut graphs, mut drawn, mut left_out) = (BTreeSet::new(), Vec::new(), 0, 0);
         for (at, job) in self.jobs.iter().enumerate() {
@@ -129,7 +129,7 @@ impl Dependencies {
     }
 
     /// Draws as many of the first jobs as fit, with all dependencies between them.
-    fn draw(&self, group: &[usize], is_current: impl Fn(&Summary) -> bool) -> Markup {
+    fn draw(&self, group: &[usize], is_current: impl Fn(&Summary) -> bool) -> Html {
         let (mut shown, mut edge_count) = (BTreeSet::new(), 0);
         for &job in group.iter().take(GRAPH_JOBS_MAX) {
             let neighbours = self.parents[job].iter().chain(&self.children[job]);
@@ -184,6 +184,6 @@ fn nearest<T: Ord + Clone>(start: T, most: usize, neighbours: impl Fn(&T) -> Vec
     found
 }
 
-fn legend() -> Markup {
+fn legend() -> Html {
     html! { small.edges { "Runs after" span { "success" } span.bad { "failure" } span.warn { "any result" } } }
 }

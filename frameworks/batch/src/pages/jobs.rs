@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_batch_core::run::RunId;
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::spec::{JobSpec, Need, ParentResult};
@@ -140,7 +140,7 @@ fn description(spec: &JobSpec) -> &str {
     &text[..text.floor_char_boundary(200)]
 }
 
-fn triggers(JobSpec { schedules, after, .. }: &JobSpec) -> Markup {
+fn triggers(JobSpec { schedules, after, .. }: &JobSpec) -> Html {
     html! {
         @for schedule in schedules {
             div {

@@ -1,6 +1,6 @@
 //! Lists of runs, and the page of one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_batch_core::run::{Attempt, AttemptState, Run, RunId, RunInfo};
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::{Batch, Job, Millis};
@@ -75,7 +75,7 @@ pub(super) fn table(cx: Context<'_>) -> Table<'_> {
     .or("No runs yet.")
 }
 
-pub(super) async fn rows(cx: Context<'_>, table: Table<'_>, ids: Vec<RunId>) -> Outcome<Markup> {
+pub(super) async fn rows(cx: Context<'_>, table: Table<'_>, ids: Vec<RunId>) -> Outcome<Html> {
     let visible = ids[table.visible(ids.len())].to_vec();
     let read = move |batch: &mut Batch| {
         let runs = visible.into_iter().filter_map(|id| batch.run(id).ok());
@@ -161,7 +161,7 @@ pub(super) async fn show(cx: Context<'_>, id: RunId) -> Outcome<Page> {
         .script("task.js"))
 }
 
-fn attempt(cx: Context<'_>, run: &RunInfo, attempt: &Attempt) -> Vec<Markup> {
+fn attempt(cx: Context<'_>, run: &RunInfo, attempt: &Attempt) -> Vec<Html> {
     let (name, term) =
         (format!("Index {}, attempt {}", attempt.index, attempt.number), &cx.api.term);
     let state = show::state(&word(attempt.state));
@@ -176,7 +176,7 @@ fn attempt(cx: Context<'_>, run: &RunInfo, attempt: &Attempt) -> Vec<Markup> {
     ]
 }
 
-fn progress(run: &RunInfo) -> Markup {
+fn progress(run: &RunInfo) -> Html {
     let [succeeded, failed, all] = [run.succeeded, run.failed, run.completions()].map(f64::from);
     show::bar(
         &format!("{} of {} done", show::number(succeeded), show::number(all)),
@@ -201,7 +201,7 @@ fn word(variant: impl serde::Serialize) -> String {
     json!(variant).as_str().unwrap_or_default().to_owned()
 }
 
-pub(super) fn time(at: Option<Millis>) -> Markup {
+pub(super) fn time(at: Option<Millis>) -> Html {
     show::list(at.map(|at| show::time(Timestamp::from_millis(at.unsigned_abs()))))
 }
 

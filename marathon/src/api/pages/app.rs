@@ -1,6 +1,6 @@
 //! The page of an app or pod.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::{Condition, Instance};
 use meros_plugin_api::authz::Action;
@@ -113,7 +113,7 @@ fn with_buttons(cx: &Context, app: &RunSpec, page: Page) -> Page {
 }
 
 /// Those of the latest running instance.
-fn addresses(cx: &Context, app: &RunSpec, framework: &str) -> Markup {
+fn addresses(cx: &Context, app: &RunSpec, framework: &str) -> Html {
     let running = cx.view.instances_of(&app.id).filter(|it| it.condition() == Condition::Running);
     let task =
         running.max_by_key(|it| it.spec.version).and_then(|it| it.task.as_ref()?.live_ids().next());
@@ -121,7 +121,7 @@ fn addresses(cx: &Context, app: &RunSpec, framework: &str) -> Markup {
 }
 
 /// Of the running instances, and of the one that failed last.
-fn output(cx: &Context, app: &RunSpec, framework: &str, status: &Status) -> Markup {
+fn output(cx: &Context, app: &RunSpec, framework: &str, status: &Status) -> Html {
     let is_failing = matches!(status.state, "failed" | "failing");
     let failed = cx.view.failures.get(&app.id).filter(|_| is_failing).map(|it| &it.task);
     let running = cx.view.instances_of(&app.id).filter(|it| it.condition() == Condition::Running);
@@ -131,7 +131,7 @@ fn output(cx: &Context, app: &RunSpec, framework: &str, status: &Status) -> Mark
     show::outputs(framework, &tasks)
 }
 
-fn instances(cx: &Context, app: &RunSpec) -> Markup {
+fn instances(cx: &Context, app: &RunSpec) -> Html {
     let found = cx.view.instances_of(&app.id).filter(|it| {
         it.agent().is_some_and(|agent| {
             cx.search.is_empty()
@@ -157,7 +157,7 @@ fn state(instance: &Instance) -> String {
     }
 }
 
-fn row(cx: &Context, app: &RunSpec, instance: &Instance) -> Vec<Markup> {
+fn row(cx: &Context, app: &RunSpec, instance: &Instance) -> Vec<Html> {
     let (state, agent) =
         (show::state(&state(instance)), show::list(instance.agent().map(|it| cx.agent_link(it))));
     let Some(task) = &instance.task else { return cells!["Keeps its volumes", state, "", agent] };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::path_id::PathId;
 use meros_plugin_api::authz::Action;
@@ -95,7 +95,7 @@ fn is_found(cx: &Context, app: &RunSpec, status: &Status) -> bool {
     cx.search.matches(status.state, &[app.id.as_str(), &program(app), &labels])
 }
 
-fn row(cx: &Context, id: &PathId, status: &Status) -> Vec<Markup> {
+fn row(cx: &Context, id: &PathId, status: &Status) -> Vec<Html> {
     let root = &cx.view.root;
     let (name, version) = match root.apps.get(id) {
         Some(app) => (show::described(app_link(id), &program(app)), Some(app.version)),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::Condition;
 use meros_service::pages::id_at_master;
@@ -11,10 +11,10 @@ use meros_web::{Link, facts, show, url};
 use super::context::Context;
 use crate::api::status::program;
 
-pub(super) fn list(cx: &Context, app: &RunSpec) -> Markup {
+pub(super) fn list(cx: &Context, app: &RunSpec) -> Html {
     let is_at_master = id_at_master(&cx.api.term, &cx.request).is_some();
     let link = |name: &str, page: &str| match is_at_master {
-        true => Link::new(name, url(page, &[("q", name)])).render(),
+        true => Link::new(name, url(page, &[("q", name)])).to_html(),
         false => html! { (name) },
     };
     let sources = app.secrets.sources.values().filter_map(|it| it.source.split(['?', '@']).next());
@@ -26,7 +26,7 @@ pub(super) fn list(cx: &Context, app: &RunSpec) -> Markup {
     let domains = BTreeSet::from_iter(app.gateway_rules().into_iter().flat_map(|it| it.domains));
     let volumes = app.named_volumes().map(|it| link(&it.name, "/ui/volumes"));
     if domains.len() + configs.len() + secrets.len() + app.named_volumes().count() == 0 {
-        return Markup::default();
+        return Html::default();
     }
     facts![
         ("Domains", show::list(domains.iter().map(|it| link(it, "/ui/routes")))),
@@ -37,7 +37,7 @@ pub(super) fn list(cx: &Context, app: &RunSpec) -> Markup {
 }
 
 /// What the running instances run, and what is defined if none runs that.
-pub(super) fn programs(cx: &Context, app: &RunSpec) -> [Markup; 2] {
+pub(super) fn programs(cx: &Context, app: &RunSpec) -> [Html; 2] {
     let mut counts = BTreeMap::<String, usize>::new();
     for instance in cx.view.instances_of(&app.id).filter(|it| it.condition() == Condition::Running)
     {

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_marathon_core::deployment::{self, ActionKind, Pause, Plan};
 use meros_marathon_core::view::DeploymentView;
 use meros_plugin_api::authz::Action;
@@ -44,7 +44,7 @@ pub(super) fn list(cx: &Context) -> Page {
 }
 
 /// For the page of an app that it changes.
-pub(super) fn panel(cx: &Context, deployment: &DeploymentView) -> Markup {
+pub(super) fn panel(cx: &Context, deployment: &DeploymentView) -> Html {
     let plan = &deployment.plan;
     html! {
         @if may(cx, Action::ViewRunSpec, plan) {
@@ -59,7 +59,7 @@ pub(super) fn panel(cx: &Context, deployment: &DeploymentView) -> Markup {
     }
 }
 
-fn steps(DeploymentView { plan, step: current }: &DeploymentView) -> Markup {
+fn steps(DeploymentView { plan, step: current }: &DeploymentView) -> Html {
     let state = |step| match Some(step).cmp(current) {
         Ordering::Less => "done",
         Ordering::Equal => "in progress",
@@ -88,7 +88,7 @@ fn steps(DeploymentView { plan, step: current }: &DeploymentView) -> Markup {
     }
 }
 
-fn action(action: &deployment::Action) -> Markup {
+fn action(action: &deployment::Action) -> Html {
     let verb = match action.kind {
         ActionKind::Stop => return html! { "Remove " (action.app) },
         ActionKind::Start => "Create",
@@ -98,7 +98,7 @@ fn action(action: &deployment::Action) -> Markup {
     html! { (verb) " " (app_link(&action.app)) }
 }
 
-fn buttons(cx: &Context, plan: &Plan) -> Markup {
+fn buttons(cx: &Context, plan: &Plan) -> Html {
     let url = format!("/v2/deployments/{}", plan.id);
     let mut apps = plan.affected.keys().next().map(ToString::to_string).unwrap_or_default();
     if plan.affected.len() > 1 {

@@ -1,11 +1,11 @@
 //! Shows the status of an app or group.
 
-use maud::Markup;
+use maud::Html;
 use meros_web::show;
 
 use crate::api::status::Status;
 
-pub(super) fn bar(status: &Status) -> Markup {
+pub(super) fn bar(status: &Status) -> Html {
     let parts = [("good", status.serving), ("bad", status.unhealthy), ("busy", status.starting)];
     let mut text = format!("{} of {} up", show::count(status.serving), show::count(status.wanted));
     if status.to_update > 0 {

@@ -1,6 +1,6 @@
 //! Why instances of an app don't run: failures, the delay after them, and offers that don't fit.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::launch_queue::QueueItem;
 use meros_marathon_core::offers::blockers::Blocker;
@@ -13,7 +13,7 @@ use meros_web::{Button, cells, show};
 use super::context::Context;
 use crate::api::status;
 
-pub(super) fn last_failure(cx: &Context, app: &RunSpec) -> Markup {
+pub(super) fn last_failure(cx: &Context, app: &RunSpec) -> Html {
     let failure = cx.view.failures.get(&app.id).filter(|_| status::has_failed(&cx.view, app));
     html! {
         @if let Some(wait) = cx.view.fetches.get(&app.id) {
@@ -30,8 +30,8 @@ pub(super) fn last_failure(cx: &Context, app: &RunSpec) -> Markup {
     }
 }
 
-pub(super) fn summary(cx: &Context, app: &PathId) -> Markup {
-    let Some(item) = queued(cx, app) else { return Markup::default() };
+pub(super) fn summary(cx: &Context, app: &PathId) -> Html {
+    let Some(item) = queued(cx, app) else { return Html::default() };
     let retry = Button::new("Try now", "DELETE", format!("/v2/queue{app}/delay"));
     html! {
         p.notice.warn {
@@ -49,7 +49,7 @@ pub(super) fn summary(cx: &Context, app: &PathId) -> Markup {
     }
 }
 
-pub(super) fn by_agent(cx: &Context, app: &PathId) -> Markup {
+pub(super) fn by_agent(cx: &Context, app: &PathId) -> Html {
     let offers = queued(cx, app).into_iter().flat_map(|item| item.stats.last_unused.values());
     cx.table("Offers that don't fit", &["Agent", "Reason", "Free there", "Offered"]).rows(
         offers,

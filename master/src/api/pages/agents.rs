@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_core::AgentView;
 use meros_master_core::registry::Activity;
 use meros_master_term::convert::task_status;
@@ -33,7 +33,7 @@ const STATES: &[&str] = &[
     "unreachable",
 ];
 
-pub(super) fn how_to_add(cx: &Context) -> Markup {
+pub(super) fn how_to_add(cx: &Context) -> Html {
     html! {
         "No agent has registered, so nothing can run. On each host, start "
         code { "meros agent --master " (cx.api.identity.for_clients) }
@@ -145,7 +145,7 @@ fn drain_question(cx: &Context, id: &AgentId, name: &str) -> String {
     question
 }
 
-fn summary(cx: &Context, agent: &AgentView) -> Markup {
+fn summary(cx: &Context, agent: &AgentView) -> Html {
     let [cpus, mem, disk] = allocation(agent);
     let resources = cx.viewer().seen_of(&agent.spec.resources);
     let deadline = match agent.activity {
@@ -170,7 +170,7 @@ fn summary(cx: &Context, agent: &AgentView) -> Markup {
     ]
 }
 
-fn drain_waits(cx: &Context, agent: &AgentView) -> Option<Markup> {
+fn drain_waits(cx: &Context, agent: &AgentView) -> Option<Html> {
     let tasks = drains::visible_tasks(&cx.snapshot, agent, &cx.viewer());
     (!tasks.is_empty()).then(|| {
         cx.table("The drain waits for", &["Task", "Framework", "Why"])
@@ -178,7 +178,7 @@ fn drain_waits(cx: &Context, agent: &AgentView) -> Option<Markup> {
     })
 }
 
-fn offers(cx: &Context, agent: &AgentId) -> Markup {
+fn offers(cx: &Context, agent: &AgentId) -> Html {
     let all = cx.frameworks().flat_map(|to| to.offers.iter().map(move |offer| (to, offer)));
     cx.table("Offers", &["Framework", "Role", "Resources", "Offered"])
         .or("No offer waits for an answer.")
@@ -187,13 +187,13 @@ fn offers(cx: &Context, agent: &AgentId) -> Markup {
         })
 }
 
-pub(super) fn allocation(agent: &AgentView) -> [Markup; 3] {
+pub(super) fn allocation(agent: &AgentView) -> [Html; 3] {
     let amounts = |of: &Resources| [of.cpus(), of.mem(), of.disk()].map(|it| it.as_f64());
     let (used, total) = (amounts(&agent.used), amounts(&agent.spec.resources));
     let units = [show::number, show::mebibytes, show::mebibytes];
     std::array::from_fn(|at| show::usage(used[at], total[at], units[at]))
 }
 
-fn attributes(agent: &AgentView) -> Markup {
+fn attributes(agent: &AgentView) -> Html {
     show::list(agent.spec.attributes.iter().map(|it| show::code(&it.to_string())))
 }

@@ -1,6 +1,6 @@
 //! What needs attention, and the receivers that hear of it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_objects::kinds::alert_receiver::{ClusterReceiver, Receiver};
 use meros_objects::{Object, Spec};
 use meros_web::{Button, Page, cells, show, url};
@@ -21,7 +21,7 @@ pub(super) fn list(cx: &Context) -> Page {
         .with(table.rows(all, |it| row(cx, &it)))
 }
 
-fn row(cx: &Context, receiver: &Object) -> Vec<Markup> {
+fn row(cx: &Context, receiver: &Object) -> Vec<Html> {
     let (key, status) = (&receiver.key, receiver.receiver_status());
     let trouble = receiver.receiver_trouble();
     let state = show::state(if trouble.is_some() { "failing" } else { "active" });

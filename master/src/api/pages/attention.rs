@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_objects::problem::{Problem, ProblemKind};
 use meros_web::{Link, cells, show};
 
@@ -12,7 +12,7 @@ use crate::api::attention::Gap;
 /// Of each kind.
 const SHOWN_MAX: usize = 10;
 
-pub(super) fn list(cx: &Context) -> Markup {
+pub(super) fn list(cx: &Context) -> Html {
     let survey = cx.survey();
     let (mut counts, mut all) = (BTreeMap::new(), survey.seen_by(&cx.request.caller));
     let total = all.len();

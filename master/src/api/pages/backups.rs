@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_objects::kinds::backup::{Backup, ClusterBackup};
 use meros_objects::{Key, Object, Spec};
 use meros_web::{Button, Field, Page, cells, show, url};
@@ -23,7 +23,7 @@ pub(super) fn list(cx: &Context) -> Page {
         .with(volumes(cx, &all))
 }
 
-fn row(cx: &Context, backup: &Object) -> Vec<Markup> {
+fn row(cx: &Context, backup: &Object) -> Vec<Html> {
     let (key, now) = (&backup.key, cx.snapshot.taken);
     let (spec, status) = (backup.backup().unwrap_or_default(), backup.backup_status());
     let (state, troubles) = cx.api.objects.read(|it| {
@@ -50,7 +50,7 @@ fn row(cx: &Context, backup: &Object) -> Vec<Markup> {
     ]
 }
 
-fn volumes(cx: &Context, all: &[Arc<Object>]) -> Markup {
+fn volumes(cx: &Context, all: &[Arc<Object>]) -> Html {
     let saved = all.iter().filter(|it| it.key.kind == Backup::KIND.name).flat_map(|backup| {
         backup.backup_status().saved.into_iter().map(|(volume, last)| (&backup.key, volume, last))
     });

@@ -1,6 +1,6 @@
 //! The charts on the pages of apps, agents and the cluster.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_term::request::Request;
 use meros_master_term::respond::{self, Rejection};
 use meros_master_usage::Selection;
@@ -12,7 +12,7 @@ use super::context::Context;
 use crate::api::Api;
 
 /// For an agent or the cluster.
-pub(super) fn place(cx: &Context, query: &[(&str, &str)]) -> Markup {
+pub(super) fn place(cx: &Context, query: &[(&str, &str)]) -> Html {
     html! { @if Selection::permits_totals(&cx.api, &cx.request) { (chart::place(query)) } }
 }
 
@@ -28,7 +28,7 @@ pub(super) async fn answer(api: &Api, request: &Request) -> Result<Response, Rej
         deployments: selection.deployments.iter().map(mark).collect(),
         charts: charts(&selection, request.query.filled("app").is_some()),
     };
-    Ok(respond::body("text/html; charset=utf-8", timeline.render().0.into()))
+    Ok(respond::body("text/html; charset=utf-8", timeline.render().into_string().into()))
 }
 
 /// Without those that have no values.

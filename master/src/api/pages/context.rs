@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::AUTHORIZATION;
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_api::history::Event;
 use meros_master_core::{AgentView, Answer, FrameworkView, Input, ReplyTo, Snapshot, Task};
 use meros_master_term::directory::{BATCH, MARATHON};
@@ -83,7 +83,7 @@ impl Context {
         Survey::new(&self.api, &self.snapshot, &self.remote, &self.runtime)
     }
 
-    pub(super) fn remote_notices(&self) -> Markup {
+    pub(super) fn remote_notices(&self) -> Html {
         html! { @for (what, why) in self.remote.failures() { p.notice.warn { (what) " can't be read: " (why) } } }
     }
 
@@ -174,7 +174,7 @@ impl Context {
     }
 
     /// A link to the app or job, if its pages are among the cluster's.
-    pub(super) fn owner_link(&self, id: &str) -> Markup {
+    pub(super) fn owner_link(&self, id: &str) -> Html {
         let (framework, page) =
             if id.starts_with('/') { (MARATHON, "/ui/app") } else { (BATCH, "/ui/job") };
         html! { @if self.api.directory.has(framework) { (Link::to(id, page, id)) } @else { (id) } }

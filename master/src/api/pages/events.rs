@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::Markup;
+use maud::Html;
 use meros_master_core::{FrameworkView, Status, Task};
 use meros_proto::ids::AgentId;
 use meros_proto::time::Timestamp;
@@ -71,7 +71,7 @@ fn is_found(cx: &Context, event: &Event<'_>) -> bool {
     }
 }
 
-fn row(cx: &Context, at: Timestamp, event: &Event<'_>) -> Vec<Markup> {
+fn row(cx: &Context, at: Timestamp, event: &Event<'_>) -> Vec<Html> {
     let (kind, subject, what, message) = match *event {
         Event::Task(task, status) => {
             ("Task", tasks::link(task), show::task_state(status.state()), status_message(status))

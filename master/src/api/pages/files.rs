@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_term::low_priority::run_at_low_priority;
 use meros_master_term::respond::Rejection;
 use meros_plugin_api::authz::Action;
@@ -179,7 +179,7 @@ impl Place {
         Link::new(label(path), self.url(PAGE, path))
     }
 
-    fn toolbar(&self, is_file: bool) -> Markup {
+    fn toolbar(&self, is_file: bool) -> Html {
         let path = &self.path;
         let above =
             Vec::from_iter(path.rmatch_indices('/').take(BREADCRUMBS_MAX).map(|it| &path[..it.0]));
@@ -199,7 +199,7 @@ impl Place {
         }
     }
 
-    fn folder(&self, mut entries: Vec<Entry>) -> Markup {
+    fn folder(&self, mut entries: Vec<Entry>) -> Html {
         let search = Search::of(&self.query);
         entries.retain(|it| search.matches("", &[name(&it.path)]));
         // The agent has sorted them by name.
@@ -229,7 +229,7 @@ impl Place {
         })
     }
 
-    fn file(&self, part: &Part) -> Markup {
+    fn file(&self, part: &Part) -> Html {
         let Part { start, end, file_size, .. } = *part;
         let button = |text, offset: u64| {
             Link::new(text, format!("{}&offset={offset}", self.url(PAGE, &self.path))).as_button()

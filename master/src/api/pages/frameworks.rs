@@ -1,6 +1,6 @@
 //! The list of frameworks, and the page of one, with the reasons why it isn't offered more.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_core::allocator::SubscriptionState;
 use meros_master_core::{Answer, FrameworkView, Input};
 use meros_master_term::convert::kept;
@@ -30,7 +30,7 @@ pub(super) fn table(cx: &Context) -> Table<'_> {
     cx.table("Frameworks", &["Name", "State", "Roles", "Tasks", "Allocated", "Its pages"]).or(none)
 }
 
-pub(super) fn rows(cx: &Context, table: Table<'_>, frameworks: Vec<&FrameworkView>) -> Markup {
+pub(super) fn rows(cx: &Context, table: Table<'_>, frameworks: Vec<&FrameworkView>) -> Html {
     table.rows(frameworks, |it| {
         cells![
             framework_link(it),
@@ -110,10 +110,10 @@ pub(super) fn show(cx: &Context) -> Page {
         .with(offers)
 }
 
-fn obstacles(cx: &Context, framework: &FrameworkView) -> Markup {
+fn obstacles(cx: &Context, framework: &FrameworkView) -> Html {
     let asked =
         cx.ask(|reply| Input::Explain { reply, framework: framework.id.clone(), has_roles: true });
-    let Some(Answer::Explanation(explanation)) = asked else { return Markup::default() };
+    let Some(Answer::Explanation(explanation)) = asked else { return Html::default() };
     let waiting = explanation.roles.iter().filter(|role| {
         role.state == SubscriptionState::Wants && cx.viewer().knows_role(role.role.as_str())
     });
@@ -132,7 +132,7 @@ fn obstacles(cx: &Context, framework: &FrameworkView) -> Markup {
     )
 }
 
-fn roles(cx: &Context, framework: &FrameworkView) -> Markup {
+fn roles(cx: &Context, framework: &FrameworkView) -> Html {
     show::list(
         framework
             .spec

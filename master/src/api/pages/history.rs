@@ -1,6 +1,6 @@
 //! Who changed what, and why tasks ended.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_api::history::Event;
 use meros_proto::time::Timestamp;
 use meros_web::{Page, cells, show, url};
@@ -25,7 +25,7 @@ pub(super) fn list(cx: &Context) -> Page {
     })
 }
 
-fn row(event: &Event) -> Vec<Markup> {
+fn row(event: &Event) -> Vec<Html> {
     cells![
         show::described(&event.subject, &event.kind),
         show::state(&event.event),

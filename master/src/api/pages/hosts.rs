@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_api::hosts::Host;
 use meros_master_core::Task;
 use meros_plugin_api::authz::{Action, Object};
@@ -68,7 +68,7 @@ pub(super) fn name_of(task: &Task) -> String {
     app_of(task.id.as_str()).unwrap_or_else(|| task.name.to_string())
 }
 
-fn row(cx: &Context, host: &Host, names: &[(&String, &usize)]) -> Vec<Markup> {
+fn row(cx: &Context, host: &Host, names: &[(&String, &usize)]) -> Vec<Html> {
     let id = host.agents.first().and_then(|it| AgentId::parse(it).ok());
     let name = html! {
         @match &id {

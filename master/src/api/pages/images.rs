@@ -1,6 +1,6 @@
 //! The images of the cluster's registry, and the builds that are under way.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_objects::Spec;
 use meros_objects::kinds::image::Image;
 use meros_proto::image_name::CLUSTER_REGISTRY;
@@ -32,7 +32,7 @@ pub(super) fn list(cx: &Context) -> Page {
 }
 
 /// A build is a job, which its command deletes when it has ended.
-fn builds(cx: &Context) -> Markup {
+fn builds(cx: &Context) -> Html {
     let all = cx.remote.jobs.iter().filter_map(|job| {
         let image = job["description"].as_str()?.strip_prefix(BUILD_DESCRIPTION)?;
         let is_build =

@@ -1,7 +1,7 @@
 //! Machines with planned maintenance, and what frameworks have answered.
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_core::registry::{MachineId, Window};
 use meros_master_core::{Answer, Input, MaintenanceView};
 use meros_plugin_api::authz::{Action, Object};
@@ -33,7 +33,7 @@ pub(super) fn list(cx: &Context) -> Page {
         .with(table.rows(found, |(window, machine)| row(cx, &view, window, machine)))
 }
 
-fn row(cx: &Context, view: &MaintenanceView, window: &Window, machine: &MachineId) -> Vec<Markup> {
+fn row(cx: &Context, view: &MaintenanceView, window: &Window, machine: &MachineId) -> Vec<Html> {
     let name = format!("{} {}", machine.hostname(), machine.ip());
     let answers = view
         .draining

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_objects::Spec;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::network_rule::NetworkRule;
@@ -54,6 +54,6 @@ pub(super) fn list(cx: &Context) -> Page {
     page.with(table).with(rules(cx))
 }
 
-fn rules(cx: &Context) -> Markup {
+fn rules(cx: &Context) -> Html {
     objects::table(cx, &(NetworkRule::KIND.name, "Rules", ""), "", false)
 }

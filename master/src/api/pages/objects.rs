@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_term::objects::system_user;
 use meros_master_term::request::Request;
 use meros_objects::kinds::namespace::Namespace;
@@ -80,7 +80,7 @@ pub(super) fn remove(key: &Key) -> Button {
 }
 
 /// A time in an object.
-pub(super) fn time(text: Option<&str>) -> Markup {
+pub(super) fn time(text: Option<&str>) -> Html {
     show::list(text.and_then(Timestamp::parse).map(show::time))
 }
 
@@ -89,8 +89,8 @@ pub(super) fn table(
     &(name, title, _): &Listed,
     section: &str,
     is_first: bool,
-) -> Markup {
-    let Some(kind) = kinds::ALL.iter().find(|it| it.name == name) else { return Markup::default() };
+) -> Html {
+    let Some(kind) = kinds::ALL.iter().find(|it| it.name == name) else { return Html::default() };
     let heading = |it: &str| it[..1].to_owned() + &it[1..].to_lowercase();
     let headings = Vec::from_iter(kind.columns.iter().map(|it| heading(it.0)));
     let own = headings.iter().map(String::as_str);
@@ -125,9 +125,9 @@ pub(super) fn table(
     })
 }
 
-fn cell(value: &Value) -> Markup {
+fn cell(value: &Value) -> Html {
     match value {
-        Value::Null => Markup::default(),
+        Value::Null => Html::default(),
         Value::String(text) => Timestamp::parse(text).map_or_else(|| html! { (text) }, show::time),
         Value::Array(items) => show::list(items.iter().map(cell)),
         Value::Object(pairs) => {

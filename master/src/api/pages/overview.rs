@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_proto::resources::{Resources, Scalar};
 use meros_proto::v1::TaskState;
 use meros_web::{Link, Page, cells, show};
@@ -53,11 +53,11 @@ fn allocation(
     name: &str,
     amount: fn(&Resources) -> Scalar,
     unit: fn(f64) -> String,
-) -> Markup {
+) -> Html {
     let total: f64 = cx.snapshot.agents.iter().map(|it| amount(&it.spec.resources).as_f64()).sum();
     let used = cx.snapshot.frameworks.iter().fold(0.0, |sum, it| sum + amount(&it.used).as_f64());
     if total == 0.0 {
-        return Markup::default();
+        return Html::default();
     }
     show::card(
         format!("{name} allocated"),
@@ -66,7 +66,7 @@ fn allocation(
     )
 }
 
-fn failures(cx: &Context) -> Markup {
+fn failures(cx: &Context) -> Html {
     let mut latest = Vec::new();
     for framework in cx.frameworks() {
         let failed = framework.completed_tasks.iter().rev().filter(|task| {

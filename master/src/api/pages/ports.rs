@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_core::Task;
 use meros_proto::ids::AgentId;
 use meros_proto::services::Endpoint;
@@ -17,11 +17,11 @@ use super::context::Context;
 /// The most notices of a page, and the most agents of a notice.
 const SHOWN_MAX: usize = 5;
 
-pub(super) fn of_cluster(cx: &Context) -> Markup {
+pub(super) fn of_cluster(cx: &Context) -> Html {
     notices(cx, &cx.reports(), |frontend| is_visible(cx, frontend))
 }
 
-pub(super) fn of_agent(cx: &Context, agent: &AgentId) -> Markup {
+pub(super) fn of_agent(cx: &Context, agent: &AgentId) -> Html {
     let mut reports = cx.reports();
     reports.retain(|report| report.agent == agent.as_str());
     html! {
@@ -32,7 +32,7 @@ pub(super) fn of_agent(cx: &Context, agent: &AgentId) -> Markup {
     }
 }
 
-pub(super) fn of_task(cx: &Context, task: &Task, info: &v1::TaskInfo, framework: &str) -> Markup {
+pub(super) fn of_task(cx: &Context, task: &Task, info: &v1::TaskInfo, framework: &str) -> Html {
     let endpoint = endpoint(task, info, framework);
     let own = routes::of(&endpoint, &["*".to_owned()]).into_iter().map(|it| it.0.to_string());
     let own = BTreeSet::from_iter(own);
@@ -52,7 +52,7 @@ fn is_visible(cx: &Context, frontend: &str) -> bool {
     frontend.starts_with("*:") || cx.viewer().sees_everything()
 }
 
-fn notices(cx: &Context, reports: &[Report], is_wanted: impl Fn(&str) -> bool) -> Markup {
+fn notices(cx: &Context, reports: &[Report], is_wanted: impl Fn(&str) -> bool) -> Html {
     let mut agents = BTreeMap::<(&str, &str), Vec<AgentId>>::new();
     for report in reports.iter().filter(|it| !it.is_suspect) {
         for failed in report.heartbeat.failed.iter().filter(|it| is_wanted(&it.frontend)) {

@@ -1,6 +1,6 @@
 //! Roles with their shares, weights and quotas.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_core::RoleView;
 use meros_plugin_api::authz::{Action, Object};
 use meros_proto::resources::Name;
@@ -30,7 +30,7 @@ pub(super) fn list(cx: &Context) -> Page {
     Page::section("Roles").with(table.rows(found, |role| row(cx, role)))
 }
 
-fn row(cx: &Context, role: &RoleView) -> Vec<Markup> {
+fn row(cx: &Context, role: &RoleView) -> Vec<Html> {
     let name = role.role.as_str();
     let quota = role.quota.clone().filter(|_| cx.viewer().sees_quota(name)).unwrap_or_default();
     let consumed = |name: &Name, of: f64| {

@@ -1,6 +1,6 @@
 //! The routes, with the gateways, certificates and domains.
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use meros_api::gateways::{BackendView, CertificateView, GatewayView, RouteView, View};
 use meros_master_term::directory::MARATHON;
 use meros_proto::time::Timestamp;
@@ -24,7 +24,7 @@ pub(super) fn view(cx: &Context) -> Option<View> {
     cx.api.gateways.view(&cx.api.guard, &cx.request.caller, None)
 }
 
-fn routes(cx: &Context, mut all: Vec<RouteView>) -> Markup {
+fn routes(cx: &Context, mut all: Vec<RouteView>) -> Html {
     all.retain(|it| {
         let urls = it.addresses.iter().map(|it| &*it.url);
         let apps = it.backends.iter().map(|it| &*it.app);
@@ -38,7 +38,7 @@ fn routes(cx: &Context, mut all: Vec<RouteView>) -> Markup {
     table.without_heading().searchable(&[]).or(none).rows(all, |route| {
         let urls = route.addresses.iter().map(|it| match it.url.contains("//*") {
             true => show::code(&it.url),
-            false => Link::new(&it.url, it.url.clone()).render(),
+            false => Link::new(&it.url, it.url.clone()).to_html(),
         });
         let app = |it: &BackendView| {
             html! {
@@ -62,7 +62,7 @@ fn routes(cx: &Context, mut all: Vec<RouteView>) -> Markup {
     })
 }
 
-fn gateways(cx: &Context, all: Vec<GatewayView>) -> Markup {
+fn gateways(cx: &Context, all: Vec<GatewayView>) -> Html {
     cx.table("Gateways", &["Host", "State", "HTTP", "HTTPS", "Groups", "Version"]).rows(all, |it| {
         let state = show::described(show::state(&it.state), &it.problems.join("; "));
         cells![
@@ -76,7 +76,7 @@ fn gateways(cx: &Context, all: Vec<GatewayView>) -> Markup {
     })
 }
 
-fn certificates(cx: &Context, all: Vec<CertificateView>) -> Markup {
+fn certificates(cx: &Context, all: Vec<CertificateView>) -> Html {
     let columns = ["Name", "Namespace", "State", "Domains", "Source", "Expires"];
     cx.table("Certificates", &columns).rows(all, |it| {
         let state = show::described(show::state(&it.state), &it.problem.unwrap_or_default());

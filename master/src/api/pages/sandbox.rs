@@ -133,7 +133,10 @@ pub(super) async fn usage(cx: Context) -> Result<Response, Rejection> {
             show::mebibytes,
         ),
     ];
-    Ok(respond::body("text/html; charset=utf-8", html! { @for card in cards { (card) } }.0.into()))
+    Ok(respond::body(
+        "text/html; charset=utf-8",
+        html! { @for card in cards { (card) } }.into_string().into(),
+    ))
 }
 
 /// Why something of a sandbox can't be shown.

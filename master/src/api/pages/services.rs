@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use meros_master_services::EndpointViewer;
 use meros_master_term::convert::kept;
 use meros_master_term::directory::MARATHON;
@@ -81,8 +81,8 @@ pub(super) fn found(cx: &Context) -> BTreeMap<Frontend, Backends> {
 }
 
 /// GET `/ui/task/addresses`: a part of the page of the task's app.
-pub(super) fn of_task(cx: &Context) -> Markup {
-    let Some((framework, task)) = cx.task() else { return Markup::default() };
+pub(super) fn of_task(cx: &Context) -> Html {
+    let Some((framework, task)) = cx.task() else { return Html::default() };
     let info: v1::TaskInfo = kept(&task.info.unpack());
     let endpoint = ports::endpoint(task, &info, &framework.spec.name);
     let host = cx.agent(&task.agent).map_or("", |it| &it.spec.hostname);
@@ -113,10 +113,10 @@ fn frontends(task: &Endpoint) -> BTreeSet<Frontend> {
 }
 
 /// A published port is a link to it at `host`.
-fn address(frontend: &Frontend, host: &str) -> Markup {
+fn address(frontend: &Frontend, host: &str) -> Html {
     match (&frontend.host, frontend.protocol) {
         (Host::Agent, Protocol::Tcp) if !host.is_empty() => {
-            Link::new(frontend, format!("http://{host}:{}/", frontend.port)).render()
+            Link::new(frontend, format!("http://{host}:{}/", frontend.port)).to_html()
         }
         _ => show::code(&frontend.to_string()),
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use meros_master_core::{FrameworkView, Status, Task};
 use meros_master_term::convert::{kept, task_status};
 use meros_plugin_api::authz::Action;
@@ -45,7 +45,7 @@ pub(super) fn rows<'a>(
     cx: &Context,
     table: Table<'_>,
     tasks: &mut dyn Iterator<Item = FrameworkTask<'a>>,
-) -> Markup {
+) -> Html {
     let found = tasks.filter(|(framework, task)| {
         cx.search.is_empty() || {
             // Marathon writes the app `/shop/web` as `shop_web`.

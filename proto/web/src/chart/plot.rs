@@ -1,6 +1,6 @@
 //! One chart: its axes, lines and legend.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Unit;
 
@@ -32,7 +32,7 @@ pub enum Style {
 
 impl Chart {
     /// `times` has the horizontal axis and its marks.
-    pub(super) fn render(&self, times: &Markup) -> Markup {
+    pub(super) fn render(&self, times: &Html) -> Html {
         let lines = Vec::from_iter(self.lines.iter().filter(|it| it.known().next().is_some()));
         let ticks = self.unit.ticks(lines.iter().map(|it| it.highest()).fold(0.0, f64::max));
         let top = ticks.last().map_or(1.0, |it| it.0);
@@ -103,7 +103,7 @@ impl Line {
     }
 
     /// A step is one unit wide, and `top` is at 0 of 100 units.
-    fn render(&self, top: f64) -> Markup {
+    fn render(&self, top: f64) -> Html {
         let points = self.values.iter().enumerate();
         let points =
             points.filter_map(|(x, it)| Some((x, 100.0 - f64::from((*it)?) / top * 100.0)));
@@ -135,7 +135,7 @@ mod tests {
     fn no_line_crosses_a_gap_and_an_old_value_is_not_the_current_one() {
         let values = vec![Some(1.0), Some(2.0), None, Some(0.0), None, None];
         let line = Line { name: "used", style: Style::Solid, values };
-        let drawn = line.render(2.0).0;
+        let drawn = line.render(2.0).into_string();
         assert!(drawn.contains("\"M0 50.0L0.5 50.0L1.5 0.0H2M3 100.0L3.5 100.0H4\""), "{drawn}");
         assert_eq!(line.figure(), None);
     }

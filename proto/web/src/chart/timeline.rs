@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Chart;
 
 /// Where `charts.js` puts the charts of what `query` names.
-pub fn place(query: &[(&str, &str)]) -> Markup {
+pub fn place(query: &[(&str, &str)]) -> Html {
     html! {
         section #charts data-keep data-source=(crate::url("/ui/charts", query)) aria-label="Usage" {
             link rel="stylesheet" href="/ui/assets/charts.css";
@@ -40,7 +40,7 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    pub fn render(&self) -> Markup {
+    pub fn render(&self) -> Html {
         let (axis, steps) = (self.axis(), (0..self.steps).map(|step| self.describe(step)));
         let steps = serde_json::Value::from_iter(steps).to_string();
         html! {
@@ -57,7 +57,7 @@ impl Timeline {
         }
     }
 
-    fn axis(&self) -> Markup {
+    fn axis(&self) -> Html {
         let span = self.steps * self.step_secs;
         let x =
             |time: u64| format!("{:.2}%", (time as f64 - self.start as f64) / span as f64 * 100.0);

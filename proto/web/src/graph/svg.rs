@@ -1,6 +1,6 @@
 //! Draws a layout. Lengths are in pixels.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::Layout;
 use crate::show;
@@ -30,7 +30,7 @@ pub struct Edge {
     pub title: String,
 }
 
-pub fn draw(label: &str, nodes: &[Node<'_>], edges: &[Edge]) -> Markup {
+pub fn draw(label: &str, nodes: &[Node<'_>], edges: &[Edge]) -> Html {
     let layout = Layout::of(nodes.len(), &Vec::from_iter(edges.iter().map(|it| (it.from, it.to))));
     let longest = nodes.iter().map(|it| it.name.chars().count()).max().unwrap_or(0);
     let width = longest.clamp(10, NAME_CHARACTERS_MAX) * CHARACTER_WIDTH + 2 * PADDING;
