@@ -446,6 +446,10 @@ components:
             parallelism: {type: integer}
         running: {type: integer}
         waiting: {type: array, items: {type: string}}
+        reasons:
+          type: array
+          description: 'Why it isn''t as requested, the most important first. Each kind has further fields, which may change'
+          items: {type: object, properties: {kind: {type: string}, message: {type: string}}}
         demand:
           description: Under which the master's `/why` lists the tasks that wait
           type: object

@@ -561,6 +561,7 @@ paths:
       parameters:
       - {name: id, in: query, description: 'The absolute id of an app, a pod, or a group with all in it', schema: {type: string}}
       - {name: label, in: query, description: A label selector, schema: {type: string}}
+      - {name: embed, in: query, schema: {enum: [details]}}
       responses:
         '200':
           description: OK. A group has the most urgent state and the sums of its members
@@ -600,6 +601,51 @@ paths:
                         absentHosts: {type: array, items: {type: string}, description: 'The hosts of its instances whose agents do not answer'}
                         routeNotes: {type: array, items: {type: string}, description: 'Why the route is not stored, and labels of marathon-lb without effect'}
                         lastRestart: {type: object, properties: {taskId: {type: string}, at: {type: string}}}
+                        details:
+                          type: object
+                          description: 'With `embed=details`: whether an app or pod is as requested, and why not'
+                          properties:
+                            isAsRequested: {type: boolean}
+                            wanted: {type: integer, description: 'For a global app, the agents that have or await an instance'}
+                            waiting: {type: integer, description: Instances that have no task yet}
+                            completed: {type: integer}
+                            mayGiveUp: {type: boolean, description: Its restart policy has a limit}
+                            images: {type: array, items: {type: string}}
+                            disk: {type: number, description: Of one instance}
+                            requirements: {type: array, items: {type: string}, description: What an agent must have besides room}
+                            nextTryInSeconds: {type: integer}
+                            reasons:
+                              type: array
+                              description: 'Why it isn''t as requested, the most important first. Each kind has further fields, which may change'
+                              items: {type: object, properties: {kind: {type: string}, message: {type: string}}}
+                            tasks:
+                              type: array
+                              items:
+                                type: object
+                                properties:
+                                  id: {type: string, description: "In a pod, the first container's"}
+                                  state: {type: string}
+                                  host: {type: string}
+                                  agentId: {type: string}
+                                  ports: {type: array, items: {type: integer}}
+                                  startedAt: {type: string}
+                                  number: {type: integer}
+                                  isCurrent: {type: boolean, description: It has the current revision}
+                                  isOutdated: {type: boolean, description: 'It has an earlier one, and no partition holds it'}
+                                  isAlive: {type: boolean, description: 'It runs, and fails no health check'}
+                                  serves: {type: boolean, description: 'It is healthy and ready, and not outdated'}
+                            turnedDown:
+                              type: array
+                              description: The agents whose last offer didn't fit, with what was free there
+                              items:
+                                type: object
+                                properties:
+                                  agentId: {type: string}
+                                  host: {type: string}
+                                  cpus: {type: number}
+                                  mem: {type: number}
+                                  disk: {type: number}
+                                  why: {type: array, items: {type: string}}
         default: {$ref: '#/components/responses/Error'}
   /v2/digests:
     get:

@@ -1431,6 +1431,7 @@ components:
               priority_class: {anyOf: [{type: string}, {type: 'null'}]}
               priority: {type: integer}
               preempts: {type: boolean}
+              exceeds_quota: {type: boolean}
               waited_secs: {type: number}
               state: {enum: [DELAYED, HELD, FITS, BLOCKED, DECLINED, IMPOSSIBLE]}
               place: {type: integer, description: 'Of a gang, in the queue of all gangs'}

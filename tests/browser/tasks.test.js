@@ -102,7 +102,7 @@ for (const [id, definition] of Object.entries({
 test("find out why an update waits, and roll it back", async () => {
   await open("/stuck");
   await cluster.apply([app("/stuck", { cpus: 99 })], "--no-wait");
-  await page.getByRole("row", { name: "127.0.0.1 too few CPUs" }).waitFor();
+  await page.getByRole("row", { name: "127.0.0.1 with too few CPUs" }).waitFor();
   await follow(page, "Deployments");
   await page.getByRole("row", { name: "Update /stuck" }).getByRole("button", { name: "Roll back" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();

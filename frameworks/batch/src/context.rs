@@ -16,7 +16,6 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::config::Config;
-use crate::master::MasterClient;
 
 /// The jobs that one input reads, so that a long list doesn't hold up the core.
 const PAGE: usize = 500;
@@ -60,7 +59,6 @@ pub(crate) struct Api {
     pub(crate) replies: PendingReplies<Answer>,
     pub(crate) term: Arc<Term>,
     pub(crate) config: Config,
-    pub(crate) master: Arc<MasterClient>,
 }
 
 /// How a body names its job.

@@ -21,6 +21,7 @@ mod chronos;
 mod metronome;
 mod native;
 mod pages;
+mod waiting;
 
 pub use config::{Config, Flags, PORT};
 pub use run::run;

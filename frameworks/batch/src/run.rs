@@ -130,9 +130,9 @@ impl Framework for BatchFramework {
             hostname: service.hostname.clone(),
             inbox: runner.inbox(),
         };
-        let workers = join(notifier.serve(queue), Arc::clone(&master).serve(runner.inbox()));
+        let workers = join(notifier.serve(queue), master.serve(runner.inbox()));
         term.tasks.spawn(term.stopping.clone().run_until_cancelled_owned(workers));
-        let api = Api { master, inbox: runner.inbox(), replies, term, config: self.0.clone() };
+        let api = Api { inbox: runner.inbox(), replies, term, config: self.0.clone() };
         Ok(Started { runner, handler: Arc::new(api) })
     }
 }

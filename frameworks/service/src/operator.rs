@@ -1,6 +1,8 @@
 //! Asks the master what its scheduler API doesn't report.
 
 use std::error::Error;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use meros_api::gateways::View;
 use meros_api::offers::Explanation;
@@ -10,6 +12,11 @@ use meros_proto::v1::master;
 use meros_proto::wire::{self, Encoding};
 use meros_sdk::driver::{Calls, Credential};
 use meros_sdk::http::{HttpClient, Method, Response, Streaming};
+use tokio::sync::Mutex;
+
+/// An explanation costs the master a pass over all agents, so all requests share it for this time.
+const EXPLANATION_KEPT: Duration = Duration::from_secs(2);
+const EXPLANATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -18,15 +25,26 @@ pub struct OperatorClient {
     calls: Calls,
     http: HttpClient,
     authorization: Option<String>,
+    explanation: Mutex<Option<(Instant, Arc<Explanation>)>>,
 }
 
 impl OperatorClient {
     pub(crate) fn new(calls: Calls, credential: Option<&Credential>) -> Self {
-        Self { calls, http: HttpClient::new(), authorization: credential.map(Credential::basic) }
+        let authorization = credential.map(Credential::basic);
+        Self { calls, http: HttpClient::new(), authorization, explanation: Mutex::default() }
     }
 
-    /// The master's `/why` for this framework. Mesos has none.
-    pub async fn why(&self) -> Option<Explanation> {
+    /// The master's `/why` for this framework. It is empty if the master doesn't say, as Mesos's doesn't.
+    pub async fn why(&self) -> Arc<Explanation> {
+        let mut kept = self.explanation.lock().await;
+        if let Some((_, why)) = kept.as_ref().filter(|(at, _)| at.elapsed() < EXPLANATION_KEPT) {
+            return Arc::clone(why);
+        }
+        let why = tokio::time::timeout(EXPLANATION_TIMEOUT, self.ask_why()).await.ok().flatten();
+        Arc::clone(&kept.insert((Instant::now(), why.unwrap_or_default().into())).1)
+    }
+
+    async fn ask_why(&self) -> Option<Explanation> {
         let path = format!("/why?framework_id={}", self.calls.link()?.framework_id);
         serde_json::from_slice(&self.request(Method::GET, &path, "").await.ok()?.body).ok()
     }

@@ -17,6 +17,7 @@ mod apps;
 mod autoscaling;
 mod changes;
 mod deployments;
+mod details;
 mod events;
 mod gateway_ports;
 mod grants;

@@ -12,6 +12,7 @@ use meros_service::http::{ApiError, Reply, Request, render};
 
 use super::apps::sees;
 use super::context::{Api, app_id};
+use super::details::{self, Explainer};
 use super::model::app_info::task_failure;
 use super::selector::Selector;
 use super::status::{self, Status, Statuses};
@@ -22,7 +23,11 @@ pub(super) async fn list(api: Arc<Api>, request: Request) -> Result<Reply, ApiEr
     let label = Selector::parse(request.query.get("label").unwrap_or_default())
         .map_err(|error| ApiError::unprocessable(error.to_string()))?;
     let view = api.view().await?;
+    let has_details = request.query.all("embed").any(|embed| embed == "details");
+    let offers = if has_details { details::ask_master(&api, &view, &id).await } else { None };
     render(move || {
+        let explainer =
+            has_details.then(|| Explainer::new(&view, api.term.now(), offers.as_deref()));
         let (root, statuses) = (&view.root, Statuses::new(&view, api.term.now()));
         let is_seen = |id: &PathId| sees(&api, &request.caller, id);
         let own = root.groups.contains_key(&id).then_some(&id);
@@ -38,7 +43,8 @@ pub(super) async fn list(api: Arc<Api>, request: Request) -> Result<Reply, ApiEr
             {
                 groups.entry(group).or_insert(Status::EMPTY).add(&status);
             }
-            all.push(of_app(&view, app, &status));
+            let details = explainer.as_ref().map(|explainer| explainer.details(app));
+            all.push(apps::Status { details, ..of_app(&view, app, &status) });
         }
         all.extend(groups.iter().filter(|(id, _)| !id.is_root()).map(|(id, status)| {
             let version = root.groups.get(id).map(|it| it.version.to_string());

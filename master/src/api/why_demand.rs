@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meros_api::offers;
+use meros_api::reason::Reason;
 use meros_master_core::{
     DemandExplanation, DemandState, Explanation, GangStanding, HoldExplanation, HoldReason,
     Preemption, PreemptionOutcome,
@@ -56,16 +57,14 @@ pub(super) fn add(
 }
 
 pub(super) fn demand(it: &DemandExplanation) -> offers::Demand {
+    let of_quota = Reason::Quota.to_string();
     let (state, message) = match it.state {
         DemandState::Delayed => {
             ("DELAYED", "its framework doesn't launch it yet, for example after failures")
         }
         DemandState::Held => ("HELD", "resources are held or offered for all its tasks"),
         DemandState::Fits => ("FITS", "an agent has room, so it is left to ordinary offers"),
-        DemandState::Blocked if it.exceeds_quota => (
-            "BLOCKED",
-            "the quota of its role or namespace is used up, or too small for it; it waits for tasks to end",
-        ),
+        DemandState::Blocked if it.exceeds_quota => ("BLOCKED", &*of_quota),
         DemandState::Blocked if it.preempts => {
             ("BLOCKED", "no agent has room, and no further tasks can be preempted for it now")
         }
@@ -101,6 +100,7 @@ pub(super) fn demand(it: &DemandExplanation) -> offers::Demand {
         priority_class: class.map(str::to_owned),
         priority: it.priority,
         preempts: it.preempts,
+        exceeds_quota: it.exceeds_quota && it.state == DemandState::Blocked,
         waited_secs: it.waited.as_secs_f64(),
         state: state.to_owned(),
         message: it.standing.map_or(message.to_owned(), |standing| gang(it, standing))

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::reason::Explained;
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -56,6 +58,69 @@ pub struct Status {
     pub last_task_failure: Option<TaskFailure>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_restart: Option<Restart>,
+    /// With `embed=details`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub details: Option<Details>,
+}
+
+/// Whether an app or pod is as requested, and why not.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct Details {
+    pub is_as_requested: bool,
+    pub wanted: u64,
+    pub waiting: usize,
+    pub completed: u64,
+    pub may_give_up: bool,
+    pub images: Vec<String>,
+    pub disk: f64,
+    pub requirements: Vec<String>,
+    pub tasks: Vec<Task>,
+    pub reasons: Vec<Explained>,
+    pub next_try_in_seconds: Option<u64>,
+    pub turned_down: Vec<TurnedDown>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Task {
+    pub id: String,
+    pub state: String,
+    pub host: String,
+    pub agent_id: String,
+    pub ports: Vec<u16>,
+    pub started_at: Option<String>,
+    pub number: Option<u32>,
+    pub is_current: bool,
+    pub is_outdated: bool,
+    pub is_alive: bool,
+    pub serves: bool,
+}
+
+/// An agent whose last offer didn't fit, with what was free there.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, rename_all = "camelCase")]
+pub struct TurnedDown {
+    pub agent_id: String,
+    pub host: String,
+    pub cpus: f64,
+    pub mem: f64,
+    pub disk: f64,
+    pub why: Vec<String>,
+}
+
+impl Task {
+    pub fn is_starting(&self) -> bool {
+        matches!(&*self.state, "TASK_STAGING" | "TASK_STARTING")
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.state == "TASK_RUNNING"
+    }
 }
 
 /// Whether an app or pod in this [state](Status::state) won't get better by itself.

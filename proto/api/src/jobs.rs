@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::reason::Explained;
+
 /// The field `status` beside a job's definition.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -78,6 +80,9 @@ pub struct Run {
     pub running: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<Vec<String>>,
+    /// What `waiting` has the words of.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<Explained>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub demand: Option<Demand>,
     #[serde(skip_serializing_if = "Option::is_none")]

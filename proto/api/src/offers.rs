@@ -2,6 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::reason::Reason;
+
+/// Obstacles that a framework explains better, or that pass at once.
+const NOT_SHOWN: [&str; 3] = ["REFUSED", "UNWANTED", "HELD"];
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -16,6 +21,31 @@ pub struct Explanation {
     pub holds: Vec<Hold>,
     pub preemptions: Vec<Preemption>,
     pub refusals: Vec<Refusal>,
+}
+
+impl Explanation {
+    /// Adds what only the master knows to a framework's `reasons` for the demand with this id.
+    ///
+    /// A quota cuts offers short, so that agents seem full. It takes the place of what the offers have shown.
+    pub fn complete(&self, demand: &str, reasons: &mut Vec<Reason>) {
+        let is_of_offers = |reason: &Reason| {
+            matches!(reason, Reason::NoOffers { .. } | Reason::NoAgentFits { .. })
+        };
+        let Some(at) = reasons.iter().position(is_of_offers) else { return };
+        let Some(demand) = self.demands.iter().find(|one| one.id == demand) else { return };
+        if demand.exceeds_quota {
+            reasons[at] = Reason::Quota;
+        }
+        let roles =
+            self.roles.iter().filter(|role| role.role == demand.role && role.wants == "OFFERS");
+        let obstacles = roles.flat_map(|role| &role.obstacles);
+        reasons.extend(obstacles.filter(|it| !NOT_SHOWN.contains(&it.reason.as_str())).map(
+            |obstacle| Reason::NotOffered {
+                agents: obstacle.agents,
+                why: obstacle.message.clone(),
+            },
+        ));
+    }
 }
 
 /// A task or an operation that the master has refused.
@@ -71,6 +101,7 @@ pub struct Demand {
     pub priority_class: Option<String>,
     pub priority: i32,
     pub preempts: bool,
+    pub exceeds_quota: bool,
     pub waited_secs: f64,
     pub state: String,
     pub message: String,

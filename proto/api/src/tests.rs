@@ -10,6 +10,13 @@ use crate::{
     plugins, previews, problems, services, sessions, space, store, upgrades, usage,
 };
 
+/// Stands for a reason, whose other fields aren't described.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+pub(crate) struct WithKind {
+    kind: String,
+}
+
 fn description(role: &str) -> Value {
     let text = match role {
         "agent" => include_str!("../../../docs/openapi/agent.yaml"),

@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meros_api::reason::{Misfit, Reason};
 use meros_placement::{
     Agent, Constraint, HostPort, Offer, Operator, ResourceNeeds, Rules, RuntimeNeeds, Shortage,
     TakenResources, ignores_gpus, strands_gpus,
@@ -453,43 +454,27 @@ impl LaunchQueue {
     }
 
     /// Why a queued run has no offer.
-    pub(crate) fn explain(&self, run: RunId, feed: &AgentFeed) -> String {
+    pub(crate) fn explain(&self, run: RunId, feed: &AgentFeed) -> Reason {
         let class =
             self.members.get(&run).and_then(|(needs, ..)| self.classes.get_key_value(needs));
         if let Some((needs, gang)) =
             class.and_then(|(needs, _)| Some((needs, needs.gang.as_ref()?)))
         {
-            let kept = match feed
-                .with_gpus()
-                .iter()
-                .filter(|it| needs.always_strands_gpus(feed, it))
-                .count()
-            {
-                0 => String::new(),
-                count => format!(
-                    "; {count} of the agents can't take one, because the rest is kept for its free GPUs"
-                ),
-            };
-            let each = if gang.one_per_agent { ", each on an agent of its own" } else { "" };
-            return match self.reporter.has_gangs() {
-                true => {
-                    format!(
-                        "there is no room for all of its {} nodes at once{each}{kept}",
-                        gang.nodes
-                    )
-                }
-                false => "gangs need masters of Meros".to_owned(),
-            };
+            if !self.reporter.has_gangs() {
+                return Reason::NoGangs;
+            }
+            let kept = feed.with_gpus().iter().filter(|it| needs.always_strands_gpus(feed, it));
+            let (nodes, one_per_agent) = (gang.nodes, gang.one_per_agent);
+            return Reason::NoRoomForGang { nodes, one_per_agent, kept_for_gpus: kept.count() };
         }
         let Some((needs, class)) = class.filter(|(_, class)| !class.rejections.is_empty()) else {
             let role = class.map_or(self.roles.own(), |(needs, _)| &needs.role);
-            return format!("no offers for the role '{role}'");
+            return Reason::NoOffers { role: role.to_string() };
         };
         let mut counts = BTreeMap::<_, usize>::new();
         class.rejections.values().for_each(|(_, why)| *counts.entry(why).or_default() += 1);
-        let reasons =
-            counts.into_iter().map(|(why, count)| format!("{count} {}", why.in_words(needs)));
-        format!("no agent fits: {}", reasons.collect::<Vec<_>>().join(", "))
+        let agents = counts.into_iter().map(|(why, count)| (count, why.misfit(needs))).collect();
+        Reason::NoAgentFits { agents, sample: None }
     }
 
     /// The same for each agent.
@@ -499,7 +484,7 @@ impl LaunchQueue {
         all.map(|(id, (host, why))| RejectedAgent {
             id: id.clone(),
             host: host.clone(),
-            reason: why.in_words(needs),
+            reason: why.misfit(needs),
         })
         .collect()
     }
@@ -509,20 +494,20 @@ impl LaunchQueue {
 pub struct RejectedAgent {
     pub id: AgentId,
     pub host: String,
-    pub reason: String,
+    pub reason: Misfit,
 }
 
 impl Rejection {
-    fn in_words(&self, needs: &Needs) -> String {
+    fn misfit(&self, needs: &Needs) -> Misfit {
         match self {
-            Self::Resource(name) => format!("without enough free {name}"),
-            Self::Constraint(at) => format!("excluded by {}", needs.constraints[*at].join(" ")),
-            Self::Unsupported(why) => format!("unable to run it ({why})"),
-            Self::Maintenance => "in maintenance".into(),
-            Self::Avoided => "passed over for a moment, because the job failed there".into(),
-            Self::KeptForGpus => "with the rest kept for its free GPUs".into(),
-            Self::Volume => "without its volumes".into(),
-            Self::Region => "in another region".into(),
+            Self::Resource(name) => Misfit::Lacks(name.to_string()),
+            Self::Constraint(at) => Misfit::Constraint(needs.constraints[*at].join(" ")),
+            Self::Unsupported(why) => Misfit::Unsupported(why.clone()),
+            Self::Maintenance => Misfit::Maintenance,
+            Self::Avoided => Misfit::Avoided,
+            Self::KeptForGpus => Misfit::KeptForGpus,
+            Self::Volume => Misfit::Volume,
+            Self::Region => Misfit::Region,
         }
     }
 }

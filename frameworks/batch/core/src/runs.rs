@@ -1,5 +1,7 @@
 //! The life of a run, from its creation until it leaves the history.
 
+use meros_api::reason::Reason;
+
 use std::sync::Arc;
 
 use crate::Refusal;
@@ -34,63 +36,56 @@ impl Batch {
         self.end_early(id, RunResult::Stopped, "a user stopped it");
     }
 
-    /// Why a run, or a part of it, isn't running.
-    pub fn why_waiting(&self, run: &Run) -> Vec<String> {
+    /// Why a run, or a part of it, isn't running. The most important reason comes first.
+    pub fn why_waiting(&self, run: &Run) -> Vec<Reason> {
         let job = &self.jobs[&run.info.spec.id];
         let secret = self.why_no_secret(run);
         let whole = match run.info.state {
-            RunState::Queued => {
-                job.active.first().map(|first| format!("run {first} has to end first"))
-            }
-            _ if run.needs_agents() && run.info.next_index == 0 => {
-                Some("the master has not listed its agents yet".into())
-            }
+            RunState::Queued => job.active.first().map(|first| Reason::EarlierRun { run: *first }),
+            _ if run.needs_agents() && run.info.next_index == 0 => Some(Reason::AgentsUnlisted),
             RunState::Active if !run.info.parameters.after.is_empty() => {
-                Some(format!("it waits for run {}", run.info.parameters.after[0].run))
+                Some(Reason::AfterRun { run: run.info.parameters.after[0].run })
             }
             _ if !run.wants_offer() => (run.info.gang.as_ref().and_then(|it| it.due_at))
                 .filter(|_| run.info.result.is_none())
-                .map(|due| format!("all nodes are tried again at {}", iso_text(due))),
-            _ if job.spec.suspended => Some("the job is suspended".into()),
-            _ if !self.is_connected => Some("there is no connection to the master".into()),
-            _ if self.is_held_by_pause(run) => self.objects.table().pause_notice(),
-            _ if secret.is_some() || self.other_volume(&run.info.spec).is_some() => None,
-            _ if self.space.holds(run) => {
-                Some("its namespace is at the limit store-bytes: one index at a time".into())
+                .map(|due| Reason::GangRetry { at: iso_text(due) }),
+            _ if job.spec.suspended => Some(Reason::Suspended),
+            _ if !self.is_connected => Some(Reason::NoMaster),
+            _ if self.is_held_by_pause(run) => {
+                self.objects.table().pause_notice().map(|why| Reason::Paused { why })
             }
+            _ if secret.is_some() || self.other_volume(&run.info.spec).is_some() => None,
+            _ if self.space.holds(run) => Some(Reason::OneIndexAtATime),
             _ => Some(self.queue.explain(run.info.id, &self.agent_feed)),
         };
-        let delayed = run
-            .live
-            .values()
-            .filter(|it| !run.ready.contains(&it.ready_key()))
-            .filter_map(|attempt| {
-                let (index, due) = (attempt.index, iso_text(attempt.due_at?));
-                Some(match &attempt.place {
-                    None => format!("index {index} is tried again at {due}"),
-                    Some(_) if attempt.state == AttemptState::AwaitingReport => {
-                        format!("the result of index {index} is expected until {due}")
-                    }
-                    Some(place) => {
-                        format!("{} is unreachable; index {index} waits until {due}", place.host)
-                    }
-                })
-            });
+        let delayed =
+            run.live.values().filter(|it| !run.ready.contains(&it.ready_key())).filter_map(
+                |attempt| {
+                    let (index, until) = (attempt.index, iso_text(attempt.due_at?));
+                    Some(match &attempt.place {
+                        None => Reason::IndexRetry { index, at: until },
+                        Some(_) if attempt.state == AttemptState::AwaitingReport => {
+                            Reason::AwaitedResult { index, until }
+                        }
+                        Some(place) => {
+                            Reason::UnreachableIndex { index, host: place.host.clone(), until }
+                        }
+                    })
+                },
+            );
         let place = run.wants_offer().then(|| self.volume_place(&run.info.spec));
         let volume = place.and_then(|it| it.explain(&self.agent_feed));
         let ahead = self.queue.ahead_of(run.info.id, self.now()).and_then(|id| self.runs.get(&id));
         let ahead = ahead.map(|it| {
-            let RunInfo { id, spec, .. } = &it.info;
-            match self.queue.roles.of_job(&spec.id) == self.queue.roles.of_job(&run.info.spec.id) {
-                true => format!("run {id} of {} needs the same, and is ahead of it", spec.id),
-                false => format!("run {id} needs the same, and is ahead of it"),
-            }
+            let (RunInfo { id, spec, .. }, roles) = (&it.info, &self.queue.roles);
+            let is_visible = roles.of_job(&spec.id) == roles.of_job(&run.info.spec.id);
+            Reason::RunAhead { run: *id, job: is_visible.then(|| spec.id.clone()) }
         });
         whole
             .into_iter()
             .chain(ahead)
-            .chain(secret)
-            .chain(volume)
+            .chain(secret.map(|why| Reason::Secret { why }))
+            .chain(volume.map(|why| Reason::Volume { why }))
             .chain(delayed.take(EXPLAINED_MAX))
             .collect()
     }

@@ -93,7 +93,7 @@ impl Batch {
         let is_waiting = run.wants_offer() || run.live.values().any(|it| it.place.is_none());
         let last = run.ended[0].back().and_then(|it| lacked_secret(&run.info.spec, it));
         let why = self.absent_secret(&run.info.spec).or(last.map(str::to_owned));
-        why.filter(|_| is_waiting).map(|why| format!("it waits for a secret: {why}"))
+        why.filter(|_| is_waiting)
     }
 
     fn specs_in_use(&self, id: &str) -> impl Iterator<Item = &JobSpec> {

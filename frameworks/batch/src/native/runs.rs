@@ -35,9 +35,7 @@ pub(super) async fn route(cx: Context<'_>, method: &str, id: RunId, path: &[&str
     let index = index.map(|it| u32::try_from(it).unwrap_or(u32::MAX));
     match (method, path) {
         ("GET", []) => {
-            if view.lacks_offers {
-                view.waiting.extend(cx.api.master.obstacles().await);
-            }
+            view.waiting.complete(&cx.api.term.master).await;
             Ok(render(move || Ok(Reply::ok(&view.render()))).await?)
         }
         ("POST", ["stop"]) => {
@@ -139,7 +137,7 @@ pub(super) async fn history(cx: Context<'_>, id: &str) -> Outcome {
     let limit = limit(cx)?;
     let [only_active, with_attempts] =
         ["active", "attempts"].map(|name| cx.request.query.flag(name, false));
-    let runs: Vec<RunView> = cx
+    let mut runs: Vec<RunView> = cx
         .with_job(Native, ViewRunSpec, id, move |batch, id| {
             let job = batch.job(id)?;
             let ended = job.history.iter().rev().take_while(|_| !only_active);
@@ -147,6 +145,9 @@ pub(super) async fn history(cx: Context<'_>, id: &str) -> Outcome {
             runs.map(|run| Ok(RunView::of(batch, batch.run(*run)?, with_attempts))).collect()
         })
         .await?;
+    for run in &mut runs {
+        run.waiting.complete(&cx.api.term.master).await;
+    }
     Ok(render(move || Ok(Reply::ok(&Runs { runs: runs.iter().map(RunView::render).collect() })))
         .await?)
 }

@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::document::tidy;
+use crate::waiting::Waiting;
 
 pub(super) struct JobView {
     job: Job,
@@ -47,10 +48,8 @@ impl JobView {
 pub(super) struct RunView {
     pub(super) info: RunInfo,
     running: usize,
-    pub(super) waiting: Vec<String>,
+    pub(super) waiting: Waiting,
     demand: Option<(FrameworkId, String)>,
-    /// It has waited long enough to ask the master why.
-    pub(super) lacks_offers: bool,
     attempts: Option<Vec<Attempt>>,
 }
 
@@ -59,11 +58,8 @@ impl RunView {
         Self {
             info: run.info.clone(),
             running: run.running(),
-            waiting: batch.why_waiting(run),
+            waiting: Waiting::of(batch, run),
             demand: batch.framework().cloned().zip(batch.demand_of(run.info.id)),
-            lacks_offers: run.wants_offer()
-                && run.info.spec.gang.is_none()
-                && batch.now() - run.info.created_at > 500,
             attempts: with_attempts.then(|| run.attempts().into_iter().cloned().collect()),
         }
     }
@@ -77,7 +73,8 @@ impl RunView {
             .attempts
             .as_ref()
             .map(|all| all.iter().map(|it| attempt(&self.info, it)).collect());
-        let (running, waiting) = (Some(self.running), Some(self.waiting.clone()));
+        let (running, waiting) = (Some(self.running), Some(self.waiting.lines()));
+        let reasons = self.waiting.reasons.iter().cloned().map(Into::into).collect();
         let spec = &self.info.spec;
         let definition = Some(jobs::RunDefinition {
             labels: spec.labels.clone(),
@@ -87,7 +84,7 @@ impl RunView {
             time_limit_seconds: spec.task.time_limit_seconds,
             parallelism: spec.parallelism,
         });
-        jobs::Run { running, waiting, demand, attempts, definition, ..run(&self.info) }
+        jobs::Run { running, waiting, reasons, demand, attempts, definition, ..run(&self.info) }
     }
 }
 

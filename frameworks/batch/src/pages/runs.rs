@@ -1,6 +1,7 @@
 //! Lists of runs, and the page of one.
 
 use maud::{Html, html};
+use meros_api::reason::Reason;
 use meros_batch_core::run::{Attempt, AttemptState, Run, RunId, RunInfo};
 use meros_batch_core::spec::Dialect::Native;
 use meros_batch_core::{Batch, Job, Millis};
@@ -12,6 +13,7 @@ use serde_json::json;
 
 use crate::context::{Context, Outcome};
 use crate::native::views::state;
+use crate::waiting::Waiting;
 
 /// Runs that one input reads, so that a long list doesn't hold up the core.
 const READ_AT_ONCE: usize = 2_000;
@@ -79,9 +81,13 @@ pub(super) async fn rows(cx: Context<'_>, table: Table<'_>, ids: Vec<RunId>) -> 
     let visible = ids[table.visible(ids.len())].to_vec();
     let read = move |batch: &mut Batch| {
         let runs = visible.into_iter().filter_map(|id| batch.run(id).ok());
-        Ok(Vec::from_iter(runs.map(|run| (run.info.clone(), batch.why_waiting(run)))))
+        Ok(Vec::from_iter(runs.map(|run| (run.info.clone(), Waiting::of(batch, run)))))
     };
-    let row = |(run, waiting): (RunInfo, Vec<String>)| {
+    let mut runs = cx.ask(read).await?;
+    for (_, waiting) in &mut runs {
+        waiting.complete(&cx.api.term.master).await;
+    }
+    let row = |(run, waiting): (RunInfo, Waiting)| {
         cells![
             Link::to(format!("{} #{}", run.spec.id, run.id), "/ui/run", &run.id.to_string()),
             show::state(state(&run)),
@@ -89,10 +95,10 @@ pub(super) async fn rows(cx: Context<'_>, table: Table<'_>, ids: Vec<RunId>) -> 
             time(Some(run.created_at)),
             took(run.started_at, run.ended_at),
             run.submitter.as_deref().map_or_else(|| word(run.trigger), str::to_owned),
-            waiting.first().unwrap_or(&run.message),
+            waiting.reasons.first().map_or(run.message, Reason::to_string),
         ]
     };
-    Ok(table.visible_rows(ids.len(), cx.ask(read).await?.into_iter().map(row).collect()))
+    Ok(table.visible_rows(ids.len(), runs.into_iter().map(row).collect()))
 }
 
 pub(super) async fn show(cx: Context<'_>, id: RunId) -> Outcome<Page> {
@@ -102,22 +108,28 @@ pub(super) async fn show(cx: Context<'_>, id: RunId) -> Outcome<Page> {
         Ok((
             run.info.clone(),
             attempts,
-            batch.why_waiting(run),
+            Waiting::of(batch, run),
             run.wants_offer(),
             batch.rejected_agents(id),
         ))
     };
-    let (run, attempts, waiting, wants_offer, rejected) = cx.ask(read).await?;
+    let (run, attempts, mut waiting, wants_offer, mut rejected) = cx.ask(read).await?;
     let (job, query, term) = (&run.spec.id, &cx.request.query, &cx.api.term);
     cx.authorize(ViewRunSpec, job)?;
+    waiting.complete(&term.master).await;
+    rejected.retain(|_| !waiting.reasons.contains(&Reason::Quota));
+    let waiting = waiting.lines();
     let post = |label, verb| Button::new(label, "POST", format!("/v1/batch/runs/{id}/{verb}"));
     let button = match run.ended_at {
         Some(_) => post("Run again", "retry").then("/ui/run?id={id}"),
         None => post("Stop", "stop").warn(format!("Stop run {id} of {job} and kill its tasks?")),
     };
-    let rejected = Table::new(query, "Offers that don't fit", &["Agent", "Reason"])
-        .rows(rejected, |agent| {
-            cells![master_link(term, &agent.host, "agent", agent.id.as_str()), agent.reason]
+    let rejected =
+        Table::new(query, "Offers that don't fit", &["Agent", "Reason"]).rows(rejected, |agent| {
+            cells![
+                master_link(term, &agent.host, "agent", agent.id.as_str()),
+                agent.reason.to_string()
+            ]
         });
     let started =
         attempts.iter().rev().filter(|it| it.started_at.is_some()).take(show::OUTPUTS_MAX);

@@ -74,6 +74,22 @@ impl RunSpec {
         RestartPolicy::of(self).unwrap_or_default()
     }
 
+    /// Whether a failed task may be the last of its instance.
+    pub fn can_give_up(&self) -> bool {
+        self.restart_policy().can_give_up()
+    }
+
+    /// Why a failed task gets no successor, in words.
+    pub fn restart_limit(&self) -> String {
+        let RestartPolicy { condition, max_attempts, window } = self.restart_policy();
+        let window = window.map(|span| format!(" in {}", spans::text(span))).unwrap_or_default();
+        match max_attempts {
+            _ if condition == RestartCondition::Never => "its restart condition is none".to_owned(),
+            Some(most) => format!("its limit of restarts is {most}{window}"),
+            None => "its limit of restarts is reached".to_owned(),
+        }
+    }
+
     /// Whether an instance may stay without a task once that has ended.
     pub fn may_end(&self) -> bool {
         self.restart_policy() != RestartPolicy::default()

@@ -114,7 +114,7 @@ impl RunSpec {
     }
 
     /// Whether it keeps a database in a host path, so that a second instance on that host would damage it.
-    pub(crate) fn has_host_database(&self) -> bool {
+    pub fn has_host_database(&self) -> bool {
         !self.is_stateless() && self.host_databases().next().is_some()
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use meros_api::reason::Reason;
 use meros_placement::Agent;
 use meros_proto::time::{Now, Timestamp};
 use meros_service_core::{AgentState, VolumeHome};
@@ -64,38 +65,33 @@ pub enum Blocker {
     },
 }
 
-impl fmt::Display for Blocker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Blocker {
+    /// How users are told of it.
+    pub fn reason(&self) -> Reason {
         let named = |agent: &Agent| format!("{} (agent {})", agent.hostname, agent.id);
-        match self {
+        match self.clone() {
             Self::Volume { agent, state, wipe_path } => {
-                let state = state.map_or("", AgentState::aside);
-                write!(f, "an instance waits for its data on {}{state}; ", named(agent))?;
-                let name = wipe_path.rsplit('/').next().unwrap_or_default();
-                write!(
-                    f,
-                    "to give the data up and start elsewhere: `meros task kill --wipe {name}`"
-                )?;
-                write!(f, ", or DELETE {wipe_path}?wipe=true")
+                let agent = named(&agent) + state.map_or("", AgentState::aside);
+                Reason::DataOnAgent { agent, wipe_path }
             }
-            Self::NamedVolume { why, .. } | Self::OpenPort(why) => f.write_str(why),
-            Self::Full(agent) => write!(f, "{} has no room for its instance", named(agent)),
-            Self::Outdated(agent) => {
-                write!(f, "{} keeps its old instance: it has no room for the new one", named(agent))
-            }
-            Self::Backoff(agent, _) => {
-                write!(f, "after failures on {}, the next try there is delayed", named(agent))
-            }
-            Self::Secret(why) => write!(f, "it waits for a secret: {why}"),
-            Self::Space => f.write_str(
-                "its namespace is at the limit store-bytes: remove or scale down an app, or have the limit raised",
-            ),
-            Self::Absent(app) => write!(f, "it must run near {app}, which runs nowhere"),
-            Self::Unsupported { why, agents: 1, .. } => write!(f, "1 agent can't run it: {why}"),
-            Self::Unsupported { why, agents, .. } => {
-                write!(f, "{agents} agents can't run it: {why}")
+            Self::NamedVolume { why, .. } => Reason::Volume { why },
+            Self::Full(agent) => Reason::AgentFull { agent: named(&agent) },
+            Self::Outdated(agent) => Reason::AgentOutdated { agent: named(&agent) },
+            Self::Backoff(agent, _) => Reason::AgentDelayed { agent: named(&agent) },
+            Self::Absent(app) => Reason::Affinity { app: app.to_string() },
+            Self::Secret(why) => Reason::Secret { why },
+            Self::OpenPort(why) => Reason::OpenPort { why },
+            Self::Space => Reason::StoreLimit,
+            Self::Unsupported { why, agents, is_final } => {
+                Reason::Unsupported { why, agents, everywhere: is_final }
             }
         }
+    }
+}
+
+impl fmt::Display for Blocker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.reason().fmt(f)
     }
 }
 

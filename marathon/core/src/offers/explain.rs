@@ -9,7 +9,7 @@ use meros_proto::time::Timestamp;
 use super::Offer;
 
 /// The number of agents whose last unused offer is kept for an app.
-const AGENTS_MAX: usize = 100;
+pub const AGENTS_MAX: usize = 100;
 
 /// Why an offer doesn't match, in the order of the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -52,11 +52,9 @@ pub(super) fn show(cx: &Context) -> Option<Page> {
         ])
         .with(html! {
             (autoscaling::panel(&cx.view, app).unwrap_or_default())
-            (waiting::last_failure(cx, app))
-            (waiting::summary(cx, &app.id))
+            (waiting::panel(cx, app))
             @for it in cx.view.deployments_of(&app.id) { (deployments::panel(cx, it)) }
         })
-        .with(waiting::by_agent(cx, &app.id))
         .with(connections::list(cx, app))
         .with(show::list(at_master.as_ref().map(|framework| addresses(cx, app, framework))))
         .with(html! { @if at_master.is_some() { (chart::place(&[("app", app.id.as_str())])) } })

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meros_api::offers::Explanation;
 use meros_marathon_core::apps::RunSpec;
 use meros_marathon_core::instances::Agent;
 use meros_marathon_core::path_id::PathId;
@@ -19,6 +20,8 @@ pub(super) struct Context {
     pub(super) api: Arc<Api>,
     pub(super) request: Request,
     pub(super) view: Arc<View>,
+    /// What the master says of offers, on the page of an app that lacks them.
+    pub(super) offers: Option<Arc<Explanation>>,
     pub(super) search: Search,
     pub(super) scope: Scope,
 }

@@ -39,13 +39,17 @@ pub(super) async fn answer(api: &Arc<Api>, request: &Request) -> Result<Reply, A
         _ => |_| Some(Page::missing("page")),
     };
     let rendered = async {
-        let cx = Context {
+        let mut cx = Context {
             api: Arc::clone(api),
             view: api.view().await?,
             search: Search::of(&request.query),
             scope: meros_service::pages::scope(request),
             request: request.clone(),
+            offers: None,
         };
+        if let Some(id) = cx.app().map(|app| app.id.clone()) {
+            cx.offers = super::details::ask_master(api, &cx.view, &id).await;
+        }
         let page =
             spawn_blocking(move || page(&cx).unwrap_or_else(|| Page::missing("app or group")))
                 .await;

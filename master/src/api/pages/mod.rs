@@ -89,7 +89,10 @@ async fn route(api: Arc<Api>, request: Request) -> Result<Response, Rejection> {
         "/ui/task/addresses" => {
             let cx = Context::read(api, request).await?;
             let part = run_at_low_priority(move || services::of_task(&cx)).await;
-            return Ok(respond::body("text/html; charset=utf-8", part.ok_or_else(busy)?.0.into()));
+            return Ok(respond::body(
+                "text/html; charset=utf-8",
+                part.ok_or_else(busy)?.into_string().into(),
+            ));
         }
         "" | "/ui" => overview::show,
         "/ui/search" => search::list,

@@ -79,7 +79,7 @@ fn runs_that_fit_nowhere_say_why_and_let_others_pass_by_priority() {
     for job in ["large", "picky", "a", "urgent"] {
         world.start(job);
     }
-    assert_eq!(world.why(1), "no agent fits: 1 without enough free cpus");
+    assert_eq!(world.why(1), "no agent fits: 1 with too few CPUs");
     assert_eq!(world.why(2), "no agent fits: 1 excluded by rack IS r1");
     world.exit_all(0);
     assert_eq!(world.launched[4].name(), "urgent");

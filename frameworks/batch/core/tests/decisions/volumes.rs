@@ -27,8 +27,7 @@ fn a_run_waits_for_the_agent_that_has_its_volume() {
     let key = Key::of::<Volume>("default", "db");
     world.change_object(Event::Put(Arc::new(Object { key, status, ..Object::default() })));
     let run = world.start("a");
-    let why =
-        "no agent fits: 1 without its volumes; it needs the volume db on host2 (agent agent2)";
+    let why = "no agent fits: 1 without its volume; it needs the volume db on host2 (agent agent2)";
     assert_eq!(world.why(run), why);
     world.offered.push_back("agent2");
     world.pass(1);

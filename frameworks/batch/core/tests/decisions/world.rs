@@ -122,7 +122,8 @@ impl World {
     }
 
     pub(crate) fn why(&self, run: RunId) -> String {
-        self.batch.why_waiting(self.batch.run(run).unwrap()).join("; ")
+        let reasons = self.batch.why_waiting(self.batch.run(run).unwrap());
+        Vec::from_iter(reasons.iter().map(ToString::to_string)).join("; ")
     }
 
     pub(crate) fn running(&self) -> Vec<TaskId> {

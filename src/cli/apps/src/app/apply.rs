@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use meros_api::deployments::Deployment;
 use meros_api::previews::{self, Preview};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::deployment::{RUNNING, affected};
+use meros_cli_shared::cluster::deployment::running;
 use meros_cli_shared::documents::{File, Source};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::table;
@@ -94,9 +95,10 @@ impl Workloads {
     /// Whether a deployment of one of the apps runs, or may do so.
     pub async fn are_deploying(&self, cluster: &Cluster) -> bool {
         let ids = BTreeSet::from_iter(self.app_ids());
-        let has_one =
-            |running: Value| items(&running).flat_map(affected).any(|id| ids.contains(id));
-        !ids.is_empty() && Api::marathon(&cluster.marathon).get(RUNNING).await.map_or(true, has_one)
+        let has_one = |all: Vec<Deployment>| {
+            all.iter().flat_map(Deployment::affected).any(|id| ids.contains(id))
+        };
+        !ids.is_empty() && running(&Api::marathon(&cluster.marathon)).await.map_or(true, has_one)
     }
 
     pub async fn store_jobs(&self, batch: &Api) -> Result<(), Failure> {

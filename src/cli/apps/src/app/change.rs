@@ -6,7 +6,7 @@ use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::app_ids::absolute_id;
 use meros_cli_shared::cluster::apps::AppState;
-use meros_cli_shared::cluster::deployment::{Follower, Progress};
+use meros_cli_shared::cluster::follower::{Follower, Progress};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::format::Format;
@@ -205,7 +205,7 @@ impl Change {
                 return Ok(false);
             }
             if !is_removal {
-                let versions = paused.iter().map(|it| text(&it.app["version"]));
+                let versions = paused.iter().map(|it| it.status.version.as_str());
                 let version = versions.fold(text(&answer["version"]), Ord::max);
                 follower.verify(&marathon, version, self.monitor).await?;
             }

@@ -2,12 +2,17 @@
 
 use std::cmp::Ordering;
 
+use meros_api::deployments::{Action, Deployment};
+use meros_api::workload::Workload;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::app_ids::path_in;
-use meros_cli_shared::cluster::deployment::{RUNNING, affected, state};
+use meros_cli_shared::client::with_json::WithJson;
+use meros_cli_shared::cluster::apps::AppState;
+use meros_cli_shared::cluster::deployment::{RUNNING, running, state};
+use meros_cli_shared::cluster::found::Found;
 use meros_cli_shared::cluster::names;
 use meros_cli_shared::cluster::namespace;
+use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::facts;
@@ -15,9 +20,7 @@ use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::age_of;
 use meros_cli_shared::output::table::Table;
-use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
-use serde_json::Value;
 
 use super::change::{Change, ChangeRequest};
 
@@ -79,7 +82,7 @@ pub async fn run(order: Order) -> Result<(), Failure> {
             let marathon = Api::marathon(&cluster.marathon);
             let deployment = find(&marathon, &id, confirmation).await?;
             super::removal::confirm_pending_removals(confirmation, &deployment, &[])?;
-            let id = text(&deployment["id"]);
+            let id = &deployment.id;
             marathon
                 .call(Method::DELETE, &format!("/v2/deployments/{id}?force=true"), None)
                 .await?;
@@ -94,14 +97,11 @@ pub async fn run(order: Order) -> Result<(), Failure> {
     }
     // Only apps that exist afterwards can be checked.
     let removing = if method == Method::DELETE { "StartApplication" } else { "StopApplication" };
-    let actions = items(&deployment["steps"]).flat_map(|step| items(&step["actions"]));
-    let removed: Vec<_> =
-        actions.filter(|it| it["action"] == removing).map(|it| &it["app"]).collect();
-    let apps = items(&deployment["affectedApps"])
-        .filter(|app| !removed.contains(app))
-        .map(|app| text(app).to_owned())
-        .collect();
-    let path = format!("/v2/deployments/{}{below}", text(&deployment["id"]));
+    let removed = deployment.actions().filter(|action| action.action == removing);
+    let removed = Vec::from_iter(removed.map(Action::target));
+    let mut apps = deployment.affected_apps.clone();
+    apps.retain(|app| !removed.contains(&app.as_str()));
+    let path = format!("/v2/deployments/{}{below}", deployment.id);
     change
         .unforced()
         .make(ChangeRequest { method, path, body: None, apps, name_field: &|_| None })
@@ -109,60 +109,62 @@ pub async fn run(order: Order) -> Result<(), Failure> {
 }
 
 /// The definitions of the apps and pods that `deployment` creates, and undoing it removes.
-async fn created(marathon: &Api, deployment: &Value) -> Result<Vec<Value>, Failure> {
+async fn created(marathon: &Api, deployment: &Deployment) -> Result<Vec<Workload>, Failure> {
     let mut definitions = Vec::new();
-    for action in items(&deployment["steps"]).flat_map(|step| items(&step["actions"])) {
-        let id = action["pod"].as_str().unwrap_or(text(&action["app"]));
-        definitions.push(match text(&action["action"]) {
-            "StartApplication" => marathon.get::<Value>(&super::path(id)).await?["app"].take(),
-            "StartPod" => marathon.get(&path_in("pods", id)).await?,
+    for action in deployment.actions() {
+        let kind = match action.action.as_str() {
+            "StartApplication" => Kind::App,
+            "StartPod" => Kind::Pod,
             _ => continue,
-        });
+        };
+        let found = Found::read(marathon, kind, action.target()).await?;
+        definitions.extend(found.as_ref().map(Found::workload).transpose()?);
     }
     Ok(definitions)
 }
 
-async fn find(marathon: &Api, wanted: &str, confirmation: Confirmation) -> Result<Value, Failure> {
-    let running = read(marathon).await?;
-    names::find_to_change(KIND, wanted.trim_start_matches('/'), running, names_of, confirmation)
+async fn find(
+    marathon: &Api,
+    wanted: &str,
+    confirmation: Confirmation,
+) -> Result<Deployment, Failure> {
+    let (wanted, all) = (wanted.trim_start_matches('/'), read(marathon).await?);
+    Ok(names::find_to_change(KIND, wanted, all, names_of, confirmation)?.typed)
 }
 
-async fn read(marathon: &Api) -> Result<Vec<Value>, Failure> {
-    let mut running: Vec<Value> = marathon.get(RUNNING).await?;
-    running.retain(|it| namespace::chosen().is_none() || affected(it).any(namespace::lists));
-    Ok(running)
+async fn read(marathon: &Api) -> Result<Vec<WithJson<Deployment>>, Failure> {
+    let mut all: Vec<WithJson<Deployment>> = marathon.get(RUNNING).await?;
+    all.retain(|it| namespace::chosen().is_none() || it.affected().any(namespace::lists));
+    Ok(all)
 }
 
-fn names_of(deployment: &Value) -> Vec<&str> {
-    let apps = affected(deployment).map(|id| id.trim_start_matches('/'));
-    let within_namespace = affected(deployment)
+fn names_of(deployment: &WithJson<Deployment>) -> Vec<&str> {
+    let apps = deployment.affected().map(|id| id.trim_start_matches('/'));
+    let within_namespace = deployment
+        .affected()
         .filter_map(|id| id.get(1..)?.strip_prefix(namespace::current()?)?.strip_prefix('/'));
-    [text(&deployment["id"])].into_iter().chain(apps).chain(within_namespace).collect()
+    [deployment.id.as_str()].into_iter().chain(apps).chain(within_namespace).collect()
 }
 
-pub fn show(deployment: &Value, format: Format) {
+pub fn show(deployment: &WithJson<Deployment>, format: Format) {
     if format.is_data() {
-        return format.print(deployment);
+        return format.print(&deployment.json);
     }
     facts::print([
-        ("id", text(&deployment["id"]).to_owned()),
-        ("started", format.time(text(&deployment["version"]))),
+        ("id", deployment.id.clone()),
+        ("started", format.time(&deployment.version)),
         ("state", state(deployment)),
     ]);
     let mut table = Table::new(&["STEP", "STATE", "ACTION", "APP"]);
-    for (step, number) in items(&deployment["steps"]).zip(1_u64..) {
-        let state = match Some(number).cmp(&deployment["currentStep"].as_u64()) {
+    for (step, number) in deployment.steps.iter().zip(1_usize..) {
+        let state = match number.cmp(&deployment.current_step) {
             Ordering::Less => "done",
             Ordering::Equal => "running",
             Ordering::Greater => "waiting",
         };
-        for action in items(&step["actions"]) {
-            let app = action["pod"].as_str().unwrap_or(text(&action["app"]));
-            table.row(
-                [&number.to_string(), state, text(&action["action"]), app]
-                    .map(str::to_owned)
-                    .into(),
-            );
+        for action in &step.actions {
+            let row = [&number.to_string(), state, &action.action, action.target()];
+            table.row(row.map(str::to_owned).into());
         }
     }
     outln!();
@@ -171,27 +173,21 @@ pub fn show(deployment: &Value, format: Format) {
 
 async fn list(quiet: Quiet, Listing { cluster, format, .. }: Listing) -> Result<(), Failure> {
     const NAMED_MAX: usize = 3;
-    let running = Value::from(read(&Api::marathon(&cluster.marathon)).await?);
+    let all = read(&Api::marathon(&cluster.marathon)).await?;
     if format.is_data() {
-        format.print(&running);
+        format.print(&all.into_iter().map(|one| one.json).collect());
         return Ok(());
     }
     let mut table = Table::new(&["ID", "AGE", "STEP", "APPS", "STATE"]);
-    for one in items(&running) {
-        let apps = match &affected(one).collect::<Vec<_>>()[..] {
+    for one in &all {
+        let apps = match &one.affected().collect::<Vec<_>>()[..] {
             [first, rest @ ..] if rest.len() >= NAMED_MAX && !format.is_wide() => {
                 format!("{first} and {} more", rest.len())
             }
             few => few.join(","),
         };
-        let step = format!("{}/{}", one["currentStep"], one["totalSteps"]);
-        table.row(vec![
-            text(&one["id"]).into(),
-            age_of(text(&one["version"])),
-            step,
-            apps,
-            state(one),
-        ]);
+        let step = format!("{}/{}", one.current_step, one.total_steps);
+        table.row(vec![one.id.clone(), age_of(&one.version), step, apps, state(one)]);
     }
     table.print_unless(quiet, "no deployments are running");
     Ok(())
@@ -200,16 +196,14 @@ async fn list(quiet: Quiet, Listing { cluster, format, .. }: Listing) -> Result<
 /// Whether `apps` have deployments that concern no other app, and each has instances that wait for a place.
 pub(super) async fn are_held_up(marathon: &Api, apps: &[String]) -> bool {
     // If these can't be read, the change itself reports the lock.
-    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
+    let mut locks = running(marathon).await.unwrap_or_default();
     let is_own = |id: &str| apps.iter().any(|it| it == id);
-    let locks = Vec::from_iter(items(&running).filter(|it| affected(it).any(is_own)));
-    if locks.is_empty() || !locks.iter().all(|it| affected(it).all(is_own)) {
+    locks.retain(|deployment| deployment.affected().any(is_own));
+    if locks.is_empty() || !locks.iter().all(|deployment| deployment.affected().all(is_own)) {
         return false;
     }
-    let queue: Value = marathon.get("/v2/queue").await.unwrap_or_default();
-    let waits = |id: &str| {
-        let mut all = items(&queue["queue"]).filter(|it| it["count"].as_u64() > Some(0));
-        all.any(|it| it["app"]["id"] == id || it["pod"]["id"] == id)
-    };
-    locks.iter().all(|it| affected(it).any(waits))
+    let states =
+        AppState::read(marathon, &apps.iter().cloned().collect()).await.unwrap_or_default();
+    let waiting = || states.iter().filter(|state| state.details.waiting > 0);
+    locks.iter().all(|deployment| waiting().any(|state| deployment.affects(state.id())))
 }

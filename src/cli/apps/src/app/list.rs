@@ -123,7 +123,7 @@ pub(super) fn apps(all: &[Status], format: Format) -> Table {
             command,
             it.role.clone(),
             it.version.clone(),
-            it.labels.to_string(),
+            serde_json::json!(it.labels).to_string(),
         ]);
     }
     table

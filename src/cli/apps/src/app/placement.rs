@@ -1,6 +1,6 @@
-//! `--placement`, `--rebalance`, `--affinity` and `--anti-affinity`, and how an app's rules read.
+//! `--placement`, `--rebalance`, `--affinity` and `--anti-affinity`.
 
-use meros_draft::json::{items, text};
+use meros_draft::json::text;
 use meros_draft::{Draft, push};
 use meros_proto::labels::PLACEMENT;
 use serde_json::{Value, json};
@@ -54,18 +54,6 @@ impl PlacementFlags {
     }
 }
 
-/// The rules that can keep an instance of `app` waiting, in words.
-pub(super) fn requirements(app: &Value) -> Vec<String> {
-    let placement = of(app);
-    let kinds = [("affinity", "near"), ("antiAffinity", "away from")];
-    let rules = kinds.iter().flat_map(|(key, how)| items(&placement[key]).map(move |it| (how, it)));
-    let line = |(how, rule): (_, &Value)| {
-        let field = rule["field"].as_str().unwrap_or("agent");
-        format!("a place {how} {} (by {field})", app_of(rule))
-    };
-    rules.filter(|(_, rule)| rule["required"] != false).map(line).collect()
-}
-
 fn of(app: &Value) -> Value {
     let label = serde_json::from_str(text(&app["labels"][PLACEMENT]));
     Value::Object(label.unwrap_or_default())
@@ -110,10 +98,6 @@ mod tests {
             "antiAffinity": [{"app": "db"}, {"app": "/log", "field": "rack", "required": false}],
         });
         assert_eq!(*draft.get("placement"), after);
-        assert_eq!(
-            requirements(&json!({"labels": {"MEROS_PLACEMENT": after.to_string()}})),
-            ["a place near db (by @zone)", "a place away from db (by agent)"]
-        );
         assert!(rule("db,rack").is_err());
     }
 }

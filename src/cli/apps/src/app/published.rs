@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use meros_api::services::{Balancer, Service};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::deployment::Progress;
+use meros_cli_shared::cluster::follower::Progress;
 use meros_cli_shared::cluster::services::{self, Services};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::terminal::escape;

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use meros_api::deployments::Deployment;
+use meros_api::workload::Workload;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::apps::AppState;
-use meros_cli_shared::cluster::deployment::{RUNNING, affected};
+use meros_cli_shared::cluster::deployment::running;
 use meros_cli_shared::cluster::found::{Found, NamedBy, Scope, way_back};
 use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
-use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
-use serde_json::Value;
 
 use super::change::{Change, ChangeRequest};
 
@@ -36,7 +36,10 @@ pub(super) async fn run(scope: Scope, names: &[String], change: Change) -> Resul
                 false => change.confirmation.require(&concern)?,
             }
         }
-        confirm_data_loss(&change, members.iter().map(|it| &it.definition))?;
+        confirm_data_loss(
+            &change,
+            &members.iter().map(Found::workload).collect::<Result<Vec<_>, _>>()?,
+        )?;
         all.push(found);
     }
     remove(&all, change).await
@@ -73,14 +76,10 @@ fn explain_wait(failure: Failure) -> Failure {
 }
 
 /// Asks before those of the apps and pods are removed that have persistent volumes.
-pub(super) fn confirm_data_loss<'a>(
-    change: &Change,
-    definitions: impl IntoIterator<Item = &'a Value>,
-) -> Result<(), Failure> {
-    let losses = definitions.into_iter().filter_map(|definition| {
+pub(super) fn confirm_data_loss(change: &Change, definitions: &[Workload]) -> Result<(), Failure> {
+    let losses = definitions.iter().filter_map(|definition| {
         let volumes = persistent_volumes(definition);
-        (!volumes.is_empty())
-            .then(|| format!("{}: {}", text(&definition["id"]), volumes.join(", ")))
+        (!volumes.is_empty()).then(|| format!("{}: {}", definition.id(), volumes.join(", ")))
     });
     let losses = Vec::from_iter(losses).join("; ");
     if losses.is_empty() {
@@ -95,15 +94,12 @@ pub(super) fn confirm_data_loss<'a>(
 /// Undoing it is the only way to bring them back.
 pub(super) fn confirm_pending_removals(
     confirmation: Confirmation,
-    deployment: &Value,
+    deployment: &Deployment,
     kept: &[String],
 ) -> Result<(), Failure> {
-    let lost =
-        items(&deployment["removedVolumes"]).filter(|it| kept.iter().all(|id| it["app"] != **id));
-    let named = |it: &Value| {
-        format!("{}: {} ({} MiB)", text(&it["app"]), text(&it["containerPath"]), it["size"])
-    };
-    let (losses, id) = (Vec::from_iter(lost.map(named)).join("; "), text(&deployment["id"]));
+    let lost = deployment.removed_volumes.iter().filter(|volume| !kept.contains(&volume.app));
+    let named = lost.map(|it| format!("{}: {} ({} MiB)", it.app, it.container_path, it.size));
+    let (losses, id) = (Vec::from_iter(named).join("; "), &deployment.id);
     if losses.is_empty() {
         return Ok(());
     }
@@ -120,21 +116,20 @@ pub(super) async fn confirm_override(
     apps: &[String],
 ) -> Result<(), Failure> {
     // If these can't be read, the change itself fails.
-    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
-    items(&running)
-        .filter(|deployment| affected(deployment).any(|id| apps.iter().any(|app| app == id)))
+    let all = running(marathon).await.unwrap_or_default();
+    all.iter()
+        .filter(|deployment| apps.iter().any(|app| deployment.affects(app)))
         .try_for_each(|deployment| confirm_pending_removals(confirmation, deployment, apps))
 }
 
 /// The persistent volumes of an app or pod, as `data (500 MiB)`.
-pub fn persistent_volumes(definition: &Value) -> Vec<String> {
-    let all = items(&definition["container"]["volumes"]).chain(items(&definition["volumes"]));
-    all.filter(|volume| volume["persistent"].is_object())
-        .map(|volume| {
-            let name = volume["name"].as_str().unwrap_or(text(&volume["containerPath"]));
-            format!("{name} ({} MiB)", volume["persistent"]["size"])
-        })
-        .collect()
+pub fn persistent_volumes(definition: &Workload) -> Vec<String> {
+    let all = definition.volumes().iter().filter(|volume| volume.persistent.is_given());
+    all.map(|volume| {
+        let name = volume.name.get().unwrap_or(&volume.container_path);
+        format!("{name} ({} MiB)", volume.persistent.size.as_f64())
+    })
+    .collect()
 }
 
 /// Forces `change` if the deployments that lock the apps `removed` have nothing left to do for other apps. The
@@ -142,9 +137,9 @@ pub fn persistent_volumes(definition: &Value) -> Vec<String> {
 pub async fn unlocking(change: Change, removed: &[&str]) -> Change {
     let marathon = Api::marathon(&change.cluster.marathon);
     // If these can't be read, the removal itself reports the lock.
-    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
-    let is_lock = |deployment: &&Value| affected(deployment).any(|id| removed.contains(&id));
-    let locked = BTreeSet::from_iter(items(&running).filter(is_lock).flat_map(affected));
+    let all = running(&marathon).await.unwrap_or_default();
+    let locks = all.iter().filter(|deployment| removed.iter().any(|id| deployment.affects(id)));
+    let locked = BTreeSet::from_iter(locks.flat_map(Deployment::affected));
     if locked.is_empty() {
         return change;
     }

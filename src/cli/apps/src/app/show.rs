@@ -1,5 +1,7 @@
 //! `meros app show`: an app or pod with its tasks, or a group with its members.
 
+use meros_api::apps::TaskFailure;
+use meros_api::workload::{PodContainer, Volume, Workload};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::apps::AppState;
 use meros_cli_shared::cluster::deployment::updated;
@@ -14,7 +16,6 @@ use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::numbers::{ago, number};
 use meros_cli_shared::output::table::Table;
 use meros_draft::json::{items, text};
-use meros_draft::ordered;
 use serde_json::Value;
 
 use super::{list, removal};
@@ -32,11 +33,8 @@ pub(super) async fn run(
             print_group(&found, Status::within(marathon, &found.id, "").await?, format);
         }
         (_, false) => {
-            let (status, definition) =
-                (Status::of(marathon, &found.id).await?, found.definition.clone());
-            let state = found.state(marathon).await?;
-            let mut networks =
-                Vec::from_iter(meros_draft::networks::names(&definition["networks"]));
+            let (state, definition) = (AppState::of(marathon, &found.id).await?, found.workload()?);
+            let mut networks = definition.networks();
             let members = match networks.is_empty() {
                 true => Members::default(),
                 false => Members::read(&Api::master(master)).await,
@@ -44,7 +42,7 @@ pub(super) async fn run(
             if !members.includes(master, state.id(), &networks).await {
                 networks.clear();
             }
-            print_facts(&state, &status, &definition, &networks);
+            print_facts(&state, &definition, &networks);
             let routes = Routes::of_app(&Api::master(master), state.id()).await;
             facts::print([
                 ("url", routes.urls().join("\n")),
@@ -57,99 +55,89 @@ pub(super) async fn run(
     Ok(())
 }
 
-fn print_facts(state: &AppState, status: &Status, definition: &Value, networks: &[&str]) {
-    let (app, own) = (&state.app, |value| text(value).to_owned());
-    let args = || Vec::from_iter(items(&app["args"]).map(text)).join(" ");
-    let [cpus, mem, disk] =
-        ["cpus", "mem", "disk"].map(|key| number(app[key].as_f64().unwrap_or(0.0)));
-    let is_starting = |task: &&Value| {
-        text(&task["state"]).ends_with("STAGING") || task["state"] == "TASK_STARTING"
-    };
-    let (wanted, starting) = (state.wanted(), items(&app["tasks"]).filter(is_starting).count());
+fn print_facts(state: &AppState, definition: &Workload, networks: &[&str]) {
+    let AppState { status, details } = state;
+    let [cpus, mem, disk] = [status.cpus, status.mem, details.disk].map(number);
+    let (wanted, starting) =
+        (details.wanted, details.tasks.iter().filter(|it| it.is_starting()).count());
     facts::print([
-        ("id", own(&app["id"])),
+        ("id", status.id.clone()),
         ("state", status.state.clone()),
-        ("version", own(&app["version"])),
-        ("image", own(&app["container"]["docker"]["image"])),
-        ("command", app["cmd"].as_str().map_or_else(args, str::to_owned)),
+        ("version", status.version.clone()),
     ]);
-    facts::print(items(&definition["containers"]).map(|it| ("container", container(it))));
+    match definition {
+        Workload::App(app) => facts::print([
+            ("image", app.container.docker.image.to_string()),
+            ("command", app.cmd.get().cloned().unwrap_or_else(|| app.args.join(" "))),
+        ]),
+        Workload::Pod(pod) => {
+            facts::print(pod.containers.iter().map(|it| ("container", container(it))));
+        }
+        Workload::Job(_) => {}
+    }
     facts::print([
         ("each", format!("{cpus} cpus, {mem} MiB memory, {disk} MiB disk")),
         ("networks", networks.join(", ")),
         ("instances", format!("{wanted} wanted, {} running, {starting} starting", status.running)),
         ("restarts", restarts(status).unwrap_or_default()),
-        ("update", updated([&app["progress"]]).unwrap_or_default()),
+        ("update", updated(&status.progress).unwrap_or_default()),
     ]);
     facts::print(status.notes());
     let volumes = removal::persistent_volumes(definition);
     facts::print(volumes.iter().map(|volume| ("volume", format!("{volume}, persistent"))));
-    let lists = [&definition["container"]["volumes"], &definition["volumes"]];
-    let named = lists.into_iter().flat_map(meros_draft::named_volumes::names);
+    let named = definition.volumes().iter().filter_map(Volume::in_cluster);
     facts::print(named.map(|name| ("volume", name.to_owned())));
-    if items(&app["healthChecks"]).next().is_some() {
-        let (healthy, unhealthy) = (&app["tasksHealthy"], &app["tasksUnhealthy"]);
+    if let Some(app) = definition.as_app().filter(|app| !app.health_checks.is_empty()) {
+        let (healthy, unhealthy) = (&app.tasks_healthy, &app.tasks_unhealthy);
         facts::print([("health", format!("{healthy} healthy, {unhealthy} unhealthy"))]);
     }
-    if ordered::settings(&app["labels"]).is_some() {
-        facts::print([("waiting", own(&app["progress"]["waitsFor"]))]);
-    }
-    facts::print(state.reasons().into_iter().map(|reason| ("waiting", reason)));
-    facts::print(items(&app["deployments"]).map(|it| ("deploying", own(&it["id"]))));
-    if let ended @ Value::Object(_) = &app["lastTaskFailure"] {
-        let [task, state, host, at, message] =
-            ["taskId", "state", "host", "timestamp", "message"].map(|key| text(&ended[key]));
-        facts::print([(
-            "last end",
-            format!("{} {state} on {host}, {}: {message}", shown_id(task), ago(at)),
-        )]);
+    facts::print(state.reasons().map(|reason| ("waiting", reason.to_owned())));
+    facts::print(status.deployments.iter().flatten().map(|it| ("deploying", it.id.clone())));
+    if let Some(TaskFailure { task_id, state, host, timestamp, message, .. }) =
+        &status.last_task_failure
+    {
+        let (task, ago) = (shown_id(task_id), ago(timestamp));
+        facts::print([("last end", format!("{task} {state} on {host}, {ago}: {message}"))]);
     }
 }
 
 /// `3, the last 12s ago`. `None` without any.
 pub(super) fn restarts(status: &Status) -> Option<String> {
     let count = status.restarts.filter(|count| *count > 0)?;
-    Some(format!("{count}, the last {}", ago(status.last_restart["at"].as_str()?)))
+    Some(format!("{count}, the last {}", ago(&status.last_restart.as_ref()?.at)))
 }
 
 /// `NAME: IMAGE COMMAND`
-fn container(container: &Value) -> String {
-    let command = &container["exec"]["command"];
+fn container(container: &PodContainer) -> String {
+    let command = &container.exec.command;
     let words =
-        [&container["image"]["id"], &command["shell"]].into_iter().chain(items(&command["argv"]));
-    format!(
-        "{}: {}",
-        text(&container["name"]),
-        Vec::from_iter(words.filter_map(Value::as_str)).join(" ")
-    )
+        container.image.id.get().into_iter().chain(command.shell.get()).chain(&*command.argv);
+    format!("{}: {}", container.name, Vec::from_iter(words.map(String::as_str)).join(" "))
 }
 
 /// During an update, a column tells the new tasks from the earlier ones.
 fn print_tasks(state: &AppState, members: &Addresses, format: Format) {
-    let tasks = || items(&state.app["tasks"]);
-    let is_mixed = tasks().any(|task| task["version"].is_string() && !state.is_current(task));
-    let mut sorted = Vec::from_iter(tasks());
-    sorted.sort_by_key(|task| task["number"].as_u64());
-    let mut headings = Vec::from_iter(tasks().any(|it| it["number"].is_u64()).then_some("NUMBER"));
+    let mut tasks = Vec::from_iter(&state.details.tasks);
+    tasks.sort_by_key(|task| task.number);
+    // An ended task only stands for its volumes.
+    let is_mixed = tasks.iter().any(|task| !task.is_current && task.state != "TASK_KILLED");
+    let mut headings =
+        Vec::from_iter(tasks.iter().any(|it| it.number.is_some()).then_some("NUMBER"));
     headings.extend(["TASK", "STATE", "AGENT", "ADDRESS", "STARTED"]);
     headings.extend(is_mixed.then_some("REVISION"));
     let mut table = Table::new(&headings);
-    for task in sorted {
-        let (id, host) = (text(&task["id"]), text(&task["host"]));
-        let own = members.of(text(&task["slaveId"]), id);
-        let ports = items(&task["ports"]).map(|port| format!("{host}:{port}"));
-        let addresses = Vec::from_iter(own.into_iter().chain(ports));
-        let mut row = Vec::from_iter(task["number"].as_u64().map(|it| it.to_string()));
+    for task in tasks {
+        let own = members.of(&task.agent_id, &task.id);
+        let ports = task.ports.iter().map(|port| format!("{}:{port}", task.host));
+        let mut row = Vec::from_iter(task.number.map(|number| number.to_string()));
         row.extend([
-            if format.is_wide() { id.to_owned() } else { shown_id(id) },
-            text(&task["state"]).to_owned(),
-            host.to_owned(),
-            addresses.join(" "),
-            format.time(text(&task["startedAt"])),
+            if format.is_wide() { task.id.clone() } else { shown_id(&task.id) },
+            task.state.clone(),
+            task.host.clone(),
+            Vec::from_iter(own.into_iter().chain(ports)).join(" "),
+            format.time(task.started_at.as_deref().unwrap_or_default()),
         ]);
-        row.extend(
-            is_mixed.then(|| if state.is_current(task) { "new" } else { "earlier" }.to_owned()),
-        );
+        row.extend(is_mixed.then(|| if task.is_current { "new" } else { "earlier" }.to_owned()));
         table.row(row);
     }
     table.print("no tasks");

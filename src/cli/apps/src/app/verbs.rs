@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::app_ids::path_in;
-use meros_cli_shared::cluster::apps::{AppState, giving_up};
+use meros_cli_shared::cluster::apps::AppState;
 use meros_cli_shared::cluster::found::{Found, Scope};
 use meros_cli_shared::cluster::statuses::{Kind, Status};
 use meros_cli_shared::cluster::target::Target;
@@ -230,7 +230,7 @@ async fn given_up_among(marathon: &Api, all: &[Found]) -> Result<Vec<String>, Fa
         return Ok(Vec::new());
     }
     let states = AppState::read(marathon, &failed).await?;
-    Ok(states.iter().filter_map(|it| Some(giving_up(&it.app)?.join("; "))).collect())
+    Ok(states.iter().filter_map(|it| Some(it.giving_up()?.join("; "))).collect())
 }
 
 async fn retry(marathon: &Api, members: &[Found]) -> Result<(), Failure> {

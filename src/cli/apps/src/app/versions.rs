@@ -85,7 +85,10 @@ pub(super) async fn roll_back(
         return Ok(());
     }
     let removed = now.iter().filter(|it| then.iter().all(|kept| kept.id != it.id));
-    removal::confirm_data_loss(&change, removed.map(|it| &it.definition))?;
+    removal::confirm_data_loss(
+        &change,
+        &removed.map(Found::workload).collect::<Result<Vec<_>, _>>()?,
+    )?;
     let mut body = json!({"version": version});
     if found.kind == Kind::Pod {
         body = earlier;

@@ -2,26 +2,28 @@
 
 use std::collections::BTreeSet;
 
+use meros_api::apps::{DeploymentId, TaskFailure};
+use meros_api::reason::Reason;
+use meros_api::workload::Workload;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::{Agent, Agents, State, short_agent_id};
-use meros_cli_shared::cluster::apps::{AppState, completed, given_up, giving_up};
+use meros_cli_shared::cluster::apps::AppState;
 use meros_cli_shared::cluster::demand::Demands;
-use meros_cli_shared::cluster::deployment::{RUNNING, decisions, state, updated};
+use meros_cli_shared::cluster::deployment::{decisions, running, state, updated};
 use meros_cli_shared::cluster::found::Found;
 use meros_cli_shared::cluster::pulls::Pulls;
 use meros_cli_shared::cluster::quotas::Quotas;
 use meros_cli_shared::cluster::routes::Routes;
 use meros_cli_shared::cluster::services::Services;
 use meros_cli_shared::cluster::statuses::{Kind, Status};
-use meros_cli_shared::cluster::waiting;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::numbers::number;
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::task;
-use meros_draft::json::{items, text};
+use meros_proto::phrase::NOT_LAUNCHED;
 use serde_json::{Value, json};
 
 const AGENTS_NAMED_MAX: usize = 5;
@@ -57,118 +59,109 @@ async fn explain(
     found: Found,
     format: Format,
 ) -> Result<(), Failure> {
-    let (master, is_pod) = (Api::master(&cluster.master), found.kind == Kind::Pod);
-    let status = Status::of(marathon, &found.id).await?;
-    let networks = found.definition["networks"].clone();
-    let state = found.state(marathon).await?;
-    let AppState { app, queued } = &state;
-    let has_ports = is_pod
-        || items(&app["container"]["portMappings"])
-            .chain(items(&app["portDefinitions"]))
-            .next()
-            .is_some();
-    let port_problems = match has_ports && items(&app["tasks"]).next().is_some() {
+    let (master, id) = (Api::master(&cluster.master), found.id.as_str());
+    let state = AppState::of(marathon, id).await?;
+    let (AppState { status, details }, definition) = (&state, found.workload()?);
+    let has_ports = definition.as_app().is_none_or(|app| app.ports().next().is_some());
+    let port_problems = match has_ports && !details.tasks.is_empty() {
         // The command also works without a master.
-        true => Services::of_app(&master, state.id())
-            .await
-            .map(|all| all.problems_of(state.id()))
-            .unwrap_or_default(),
+        true => {
+            Services::of_app(&master, id).await.map(|all| all.problems_of(id)).unwrap_or_default()
+        }
         false => Vec::new(),
     };
-    let route_problems = Routes::of_app(&master, state.id()).await.problems();
-    let network_problems = super::why_networks::problems(&cluster.master, &networks, app).await;
-    let holds = holds(&master, marathon, state.id()).await;
-    let absent = absent_agents(&master, &state).await;
-    let hosts =
-        items(&app["tasks"]).chain([&app["lastTaskFailure"]]).map(|it| text(&it["slaveId"]));
-    let hosts = Vec::from_iter(hosts);
-    let usage_problems = Quotas::read(&master).await.concerning(state.id(), &hosts);
-    let starting = items(&app["tasks"])
-        .filter(|it| ["TASK_STAGING", "TASK_STARTING", "STAGING"].contains(&text(&it["state"])));
-    let starting = starting.map(|it| text(&it["slaveId"])).collect();
+    let route_problems = Routes::of_app(&master, id).await.problems();
+    let network_problems =
+        super::why_networks::problems(&cluster.master, &definition.networks(), &state).await;
+    let holds = holds(&master, marathon, id).await;
+    let absent = absent_agents(&master, &state, &definition).await;
+    let agents = details.tasks.iter().map(|task| task.agent_id.as_str());
+    let agents = agents.chain(status.last_task_failure.iter().map(|it| it.slave_id.as_str()));
+    let usage_problems = Quotas::read(&master).await.concerning(id, &Vec::from_iter(agents));
+    let starting = details.tasks.iter().filter(|task| task.is_starting());
+    let starting = starting.map(|task| task.agent_id.as_str()).collect();
     let pulls = Pulls::current(&cluster.master, starting, &state.images()).await;
-    let crashed = crashed_task(&state, &status);
+    let crashed = crashed_task(&state);
     let last_lines = match crashed {
         Some(task) => task::show::last_lines(&master, task).await,
         None => Vec::new(),
     };
     if format.is_data() {
         format.print(&json!({
-            "id": state.id(),
-            "asRequested": state.is_as_requested(),
-            "reasons": state.reasons(),
-            "progress": app["progress"],
+            "id": id,
+            "asRequested": details.is_as_requested,
+            "reasons": Vec::from_iter(details.reasons.iter().map(|one| &one.message)),
+            "details": details,
+            "progress": status.progress,
             "portProblems": port_problems,
             "routeProblems": route_problems,
             "networkProblems": network_problems,
             "usageProblems": usage_problems,
             "demand": holds,
-            "delay": queued["delay"],
-            "blockers": queued["blockers"],
-            "lastUnusedOffers": queued["lastUnusedOffers"],
-            "lastTaskFailure": app["lastTaskFailure"],
+            "lastTaskFailure": status.last_task_failure,
             "state": status.state,
             "restarts": status.restarts,
             "autoscale": status.autoscale,
             "rolledBack": status.rolled_back,
-        "routeNotes": status.route_notes,
-            "givenUp": given_up(app),
+            "routeNotes": status.route_notes,
             "absentAgents": absent,
             "pulls": pulls.unwrap_or_default(),
             "lastLines": last_lines,
         }));
         return Ok(());
     }
-    let (up, wanted) = (state.serving().count(), state.wanted());
-    match state.count_earlier_up() {
-        _ if status.state == "idle" => outln!("{}: idle until the next request", state.id()),
-        0 => outln!("{}: {up} of {wanted} instances are up", state.id()),
-        old => outln!(
-            "{}: {} of {wanted} instances are up, {old} with an earlier revision",
-            state.id(),
-            up + old
-        ),
-    }
-    status.notes().iter().for_each(|(name, note)| outln!("  {name}: {}", escape(note)));
-    if let count @ 1.. = completed(app) {
-        let id = state.id();
-        outln!("  {count} exited with 0, which ends an instance under the app's restart policy");
-        outln!("  `meros app restart {id}` runs it again");
-    }
-    giving_up(app).iter().flatten().for_each(|line| outln!("  {}", escape(line)));
-    let progress = updated([&app["progress"]]);
-    let waits_for = app["progress"]["waitsFor"].as_str().map(str::to_owned);
-    let reasons = progress.into_iter().chain(waits_for).chain(state.reasons());
-    let restarts = super::show::restarts(&status).map(|it| format!("restarts: {it}"));
+    print_counts(&state);
+    let restarts = super::show::restarts(status).map(|it| format!("restarts: {it}"));
     // Otherwise it is among the reasons.
-    let failure = &app["lastTaskFailure"];
-    let is_cause = restarts.is_some()
-        && state.is_as_requested()
-        && state.is_current(failure)
-        && failure["timestamp"].as_str() >= status.last_restart["at"].as_str();
-    let pulls = pulls.unwrap_or_else(|| vec![UNSEEN_PULLS.to_owned()]);
-    let reasons =
-        reasons.chain(pulls).chain(restarts).chain(is_cause.then(|| state.last_failure()));
-    let reasons = reasons.chain(usage_problems).chain(route_problems);
-    for reason in reasons.chain(absent).chain(port_problems).chain(network_problems).chain(holds) {
-        outln!("  {}", escape(&reason));
+    let cause = last_failure(status).filter(|_| restarts.is_some() && details.is_as_requested);
+    let cause = cause.map(|failure| {
+        let unstarted_on = NOT_LAUNCHED.begins(&failure.message).then(|| failure.host.clone());
+        Reason::LastFailure { app: id.to_owned(), why: failure.message.clone(), unstarted_on }
+    });
+    let lines = updated(&status.progress)
+        .into_iter()
+        .chain(state.reasons().map(str::to_owned))
+        .chain(pulls.unwrap_or_else(|| vec![UNSEEN_PULLS.to_owned()]))
+        .chain(restarts)
+        .chain(cause.as_ref().map(Reason::to_string))
+        .chain(
+            [usage_problems, route_problems, absent, port_problems, network_problems, holds]
+                .concat(),
+        );
+    lines.for_each(|line| outln!("  {}", escape(&line)));
+    if let Some(left) = details.next_try_in_seconds {
+        outln!("  next try in {left} s; `meros app retry {id}` starts it at once");
     }
-    if queued["delay"]["overdue"] == false {
-        let left = queued["delay"]["timeLeftSeconds"].as_u64().unwrap_or_default().max(1);
-        outln!("  next try in {left} s; `meros app retry {}` starts it at once", state.id());
-    }
-    print_deployments(marathon, app).await;
-    if items(&queued["lastUnusedOffers"]).next().is_some() {
-        print_agents(app, queued);
+    print_deployments(marathon, status).await;
+    if !details.turned_down.is_empty() {
+        print_agents(&state);
     }
     task::show::print_quote(crashed.unwrap_or_default(), &last_lines);
     Ok(())
 }
 
-async fn print_deployments(marathon: &Api, app: &Value) {
-    for id in items(&app["deployments"]).map(|it| text(&it["id"])) {
-        let all: Value = marathon.get(RUNNING).await.unwrap_or_default();
-        match items(&all).find(|it| it["id"] == id).and_then(|it| Some((it, decisions(it)?))) {
+fn print_counts(state: &AppState) {
+    let (id, up, wanted) = (state.id(), state.serving().count(), state.details.wanted);
+    match state.count_earlier_up() {
+        _ if state.status.state == "idle" => outln!("{id}: idle until the next request"),
+        0 => outln!("{id}: {up} of {wanted} instances are up"),
+        old => outln!(
+            "{id}: {} of {wanted} instances are up, {old} with an earlier revision",
+            up + old
+        ),
+    }
+    state.status.notes().iter().for_each(|(name, note)| outln!("  {name}: {}", escape(note)));
+    if let count @ 1.. = state.details.completed {
+        outln!("  {count} exited with 0, which ends an instance under the app's restart policy");
+        outln!("  `meros app restart {id}` runs it again");
+    }
+    state.giving_up().iter().flatten().for_each(|line| outln!("  {}", escape(line)));
+}
+
+async fn print_deployments(marathon: &Api, status: &Status) {
+    for DeploymentId { id } in status.deployments.iter().flatten() {
+        let all = running(marathon).await.unwrap_or_default();
+        match all.iter().find(|it| it.id == *id).and_then(|it| Some((it, decisions(it)?))) {
             Some((paused, hint)) => {
                 outln!("  deployment {id} is {}\n  {hint}", escape(&state(paused)));
             }
@@ -181,41 +174,46 @@ async fn print_deployments(marathon: &Api, app: &Value) {
 /// `version`, or else of an unhealthy one.
 pub(super) async fn quote_failed(cluster: &Cluster, apps: &[String], version: &str) {
     let (master, marathon) = (Api::master(&cluster.master), Api::marathon(&cluster.marathon));
-    for id in apps {
-        let answer: Value = marathon.get(&super::path(id)).await.unwrap_or_default();
-        let failure = &answer["app"]["lastTaskFailure"];
-        let is_unhealthy =
-            |task: &&Value| items(&task["healthCheckResults"]).any(|it| it["alive"] == false);
-        let failed = (text(&failure["timestamp"]) >= version).then(|| &failure["taskId"]);
-        let unhealthy = || items(&answer["app"]["tasks"]).find(is_unhealthy).map(|it| &it["id"]);
-        if let Some(task) = failed.or_else(unhealthy).and_then(Value::as_str) {
-            task::show::print_quote(task, &task::show::last_lines(&master, task).await);
+    let all = AppState::read(&marathon, &apps.iter().cloned().collect()).await;
+    for AppState { status, details } in all.unwrap_or_default() {
+        let failure = status.last_task_failure.filter(|failure| *failure.timestamp >= *version);
+        let unhealthy = details.tasks.into_iter().find(|task| task.is_running() && !task.is_alive);
+        if let Some(task) = failure.map(|failure| failure.task_id).or(unhealthy.map(|task| task.id))
+        {
+            task::show::print_quote(&task, &task::show::last_lines(&master, &task).await);
         }
     }
 }
 
+/// The failure of the current revision's task that has ended last. Times of one format sort as text.
+fn last_failure(status: &Status) -> Option<&TaskFailure> {
+    status.last_task_failure.as_ref().filter(|failure| {
+        failure.version >= status.changed_at
+            && status.last_restart.iter().all(|restart| failure.timestamp >= restart.at)
+    })
+}
+
 /// The task that ended last, unless the app has recovered from that.
-fn crashed_task<'a>(state: &'a AppState, status: &'a Status) -> Option<&'a str> {
-    let (failure, restart) = (&state.app["lastTaskFailure"], &status.last_restart);
-    let failed = failure["taskId"].as_str().filter(|_| state.is_current(failure));
+fn crashed_task(AppState { status, details }: &AppState) -> Option<&str> {
     // A pod's failure names the container. Restarts also know tasks that exited with 0, or were unhealthy.
-    let is_last = failure["timestamp"].as_str() >= restart["at"].as_str();
-    let task = failed.filter(|_| is_last).or(restart["taskId"].as_str());
-    task.filter(|_| status.state == "failing" || !state.is_as_requested())
+    let failed = last_failure(status).map(|failure| failure.task_id.as_str());
+    let task = failed.or(status.last_restart.as_ref().map(|restart| restart.task_id.as_str()));
+    task.filter(|_| status.state == "failing" || !details.is_as_requested)
 }
 
 /// The agents that its tasks can't rely on. While instances wait, also those that aren't offered, since Marathon
 /// knows only those that are.
-async fn absent_agents(master: &Api, AppState { app, queued }: &AppState) -> Vec<String> {
-    let own = BTreeSet::from_iter(items(&app["tasks"]).map(|it| text(&it["slaveId"])));
-    let waits = queued["count"].as_u64() > Some(0);
+async fn absent_agents(master: &Api, state: &AppState, definition: &Workload) -> Vec<String> {
+    let own = BTreeSet::from_iter(state.details.tasks.iter().map(|task| task.agent_id.as_str()));
+    let waits = state.details.waiting > 0;
+    let needs_docker = definition.as_app().is_some_and(|app| *app.container.engine == "DOCKER");
     let mut all = if waits || !own.is_empty() {
         Agents::troubled(master).await.unwrap_or_default()
     } else {
         Vec::new()
     };
     all.retain(|agent| match agent.state() {
-        State::DockerDown if app["container"]["type"] != "DOCKER" => false,
+        State::DockerDown if !needs_docker => false,
         State::DockerDown | State::Silent | State::Disconnected | State::Reconnecting => {
             waits || own.contains(&*agent.id)
         }
@@ -236,34 +234,20 @@ async fn holds(master: &Api, marathon: &Api, app: &str) -> Vec<String> {
     let info: Value = marathon.get("/v2/info").await.unwrap_or_default();
     let Some(framework) = info["frameworkId"].as_str() else { return Vec::new() };
     let tasks = format!("{}.instance-", app.trim_start_matches('/').replace('/', "_"));
-    let demands = Demands::read(master, framework).await;
+    let demands = Demands::read(master, framework).await.without_quotas();
     demands.sentences(app, |task| task.starts_with(&tasks))
 }
 
-fn print_agents(app: &Value, queued: &Value) {
-    const RESOURCES: [&str; 3] = ["cpus", "mem", "disk"];
-    let [cpus, mem, disk] = RESOURCES.map(|name| number(app[name].as_f64().unwrap_or_default()));
+fn print_agents(AppState { status, details }: &AppState) {
+    let [cpus, mem, disk] = [status.cpus, status.mem, details.disk].map(number);
     outln!("\neach instance needs {cpus} cpus, {mem} MiB memory, {disk} MiB disk");
-    for constraint in items(&app["constraints"]) {
-        outln!("and {}", escape(&items(constraint).map(text).collect::<Vec<_>>().join(" ")));
-    }
-    for requirement in super::placement::requirements(app) {
-        outln!("and {}", escape(&requirement));
-    }
+    details.requirements.iter().for_each(|requirement| outln!("and {}", escape(requirement)));
     let mut table =
         Table::new(&["AGENT", "HOST", "FREE CPUS", "MEM(MiB)", "DISK(MiB)", "TURNED DOWN"]);
-    for unused in items(&queued["lastUnusedOffers"]) {
-        let offer = &unused["offer"];
-        let free = |name| {
-            let named = items(&offer["resources"]).filter(|resource| resource["name"] == name);
-            number(named.filter_map(|resource| resource["scalar"].as_f64()).fold(0.0, |a, b| a + b))
-        };
-        let agent = short_agent_id(text(&offer["agentId"]));
-        let reasons: Vec<&str> =
-            items(&unused["reason"]).map(|it| waiting::in_words(queued, text(it))).collect();
-        let mut row = vec![agent.to_owned(), text(&offer["hostname"]).to_owned()];
-        row.extend(RESOURCES.map(free));
-        row.push(reasons.join(", "));
+    for agent in &details.turned_down {
+        let mut row = vec![short_agent_id(&agent.agent_id).to_owned(), agent.host.clone()];
+        row.extend([agent.cpus, agent.mem, agent.disk].map(number));
+        row.push(agent.why.join(", "));
         table.row(row);
     }
     outln!();

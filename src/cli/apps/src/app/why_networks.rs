@@ -4,26 +4,24 @@ use std::collections::BTreeSet;
 
 use meros_cli_objects::network::Hosts;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::apps::AppState;
 use meros_cli_shared::cluster::joining;
-use meros_draft::json::{items, text};
-use serde_json::Value;
 
 const LINES_MAX: usize = 5;
 
-/// Nothing if the master doesn't say. `networks` are those of the app's or pod's definition.
-pub(super) async fn problems(master: &str, networks: &Value, app: &Value) -> Vec<String> {
-    let names = Vec::from_iter(items(networks).filter_map(|it| it["name"].as_str()));
+/// Nothing if the master doesn't say. `names` are the networks of the app's or pod's definition.
+pub(super) async fn problems(master: &str, names: &[&str], state: &AppState) -> Vec<String> {
     if names.is_empty() {
         return Vec::new();
     }
-    let missing = joining::first_missing(master, text(&app["id"]), &names).await.ok().flatten();
+    let missing = joining::first_missing(master, state.id(), names).await.ok().flatten();
     let missing = missing.map(|(name, namespace)| {
         format!(
             "the network {name} doesn't exist in the namespace {namespace}, so it connects nothing and takes no \
              new task; `meros network create {name} --namespace {namespace}` creates it"
         )
     });
-    let agents = BTreeSet::from_iter(items(&app["tasks"]).map(|it| text(&it["slaveId"])));
+    let agents = BTreeSet::from_iter(state.details.tasks.iter().map(|task| task.agent_id.as_str()));
     let hosts = Hosts::read(&Api::master(master)).await.unwrap_or_default();
     let mut lines = Vec::from_iter(missing.into_iter().chain(hosts.problems_around(&agents)));
     if lines.len() > LINES_MAX {

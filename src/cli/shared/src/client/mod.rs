@@ -9,3 +9,4 @@ pub mod outage;
 pub mod servers;
 pub mod session;
 pub mod streams;
+pub mod with_json;

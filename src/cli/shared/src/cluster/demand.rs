@@ -23,6 +23,12 @@ impl Demands {
             .unwrap_or_default()
     }
 
+    /// Leaves out what Marathon and the batch framework have among their own reasons.
+    pub fn without_quotas(mut self) -> Self {
+        self.0.demands.retain(|demand| !demand.exceeds_quota);
+        self
+    }
+
     /// Sentences about the demand of an app or a run, and about preempted tasks that are its own.
     pub fn sentences(&self, id: &str, is_own_task: impl Fn(&str) -> bool) -> Vec<String> {
         // A global app has a demand for each agent that has lost its instance.

@@ -1,13 +1,14 @@
 //! Finds the app, pod or group that a name stands for.
 
+use meros_api::workload::Workload;
 use meros_draft::json::{items, text};
 use meros_sdk::http::StatusCode;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::client::api::Api;
 use crate::cluster::app_ids::path_in;
-use crate::cluster::apps::{AppState, pod_as_app};
-use crate::cluster::deployment::{RUNNING, affected};
+use crate::cluster::deployment::running;
 use crate::cluster::names;
 use crate::cluster::namespace;
 use crate::cluster::statuses::{Kind, Status};
@@ -116,17 +117,10 @@ impl Found {
         instances_in(&self.definition)
     }
 
-    /// An app or pod with its tasks and its entry in the launch queue.
-    pub async fn state(self, marathon: &Api) -> Result<AppState, Failure> {
-        let queue: Value = marathon.get("/v2/queue?embed=lastUnusedOffers&embed=blockers").await?;
-        let queued = items(&queue["queue"]).find(|it| it[self.kind.name()]["id"] == self.id);
-        let app = match self.kind {
-            Kind::Pod => {
-                pod_as_app(marathon, &marathon.get(&(self.path() + "::status")).await?).await?
-            }
-            _ => self.definition,
-        };
-        Ok(AppState { queued: queued.cloned().unwrap_or_default(), app })
+    /// The definition of an app or pod.
+    pub fn workload(&self) -> Result<Workload, Failure> {
+        Workload::deserialize(&self.definition)
+            .map_err(|error| Failure::new(format!("the definition of {}: {error}", self.id)))
     }
 
     pub async fn read(marathon: &Api, kind: Kind, id: &str) -> Result<Option<Self>, Failure> {
@@ -240,9 +234,8 @@ async fn by_beginning(
 
 /// How to get an app back that a running deployment has removed.
 pub async fn explain_absence(marathon: &Api, id: &str, failure: Failure) -> Failure {
-    let running: Value = marathon.get(RUNNING).await.unwrap_or_default();
-    match items(&running).find(|deployment| affected(deployment).any(|it| it == id)) {
-        Some(deployment) => failure.hint(way_back(text(&deployment["id"]))),
+    match running(marathon).await.unwrap_or_default().iter().find(|it| it.affects(id)) {
+        Some(deployment) => failure.hint(way_back(&deployment.id)),
         None => failure,
     }
 }

@@ -1,9 +1,10 @@
 //! The state of apps, pods and groups. Marathon derives it, for its pages and for us.
 
+use std::collections::BTreeMap;
+
 use meros_api::apps;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::deployment::updated;
 use crate::client::api::Api;
@@ -53,11 +54,11 @@ pub struct Status {
     pub mem: f64,
     pub runs: String,
     pub role: String,
-    pub labels: Value,
-    pub deployments: Value,
+    pub labels: Option<BTreeMap<String, String>>,
+    pub deployments: Option<Vec<apps::DeploymentId>>,
     pub progress: Option<apps::Progress>,
-    pub(crate) last_task_failure: Option<apps::TaskFailure>,
-    pub last_restart: Value,
+    pub last_task_failure: Option<apps::TaskFailure>,
+    pub last_restart: Option<apps::Restart>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<apps::Autoscale>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -88,9 +89,9 @@ impl From<apps::Status> for Status {
             mem: it.mem.unwrap_or_default(),
             runs: it.runs.unwrap_or_default(),
             role: it.role.unwrap_or_default(),
-            labels: json!(it.labels),
-            deployments: json!(it.deployments),
-            last_restart: json!(it.last_restart),
+            labels: it.labels,
+            deployments: it.deployments,
+            last_restart: it.last_restart,
             progress: it.progress,
             last_task_failure: it.last_task_failure,
             autoscale: it.autoscale,
@@ -105,10 +106,17 @@ impl From<apps::Status> for Status {
 impl Status {
     /// Those of `id` and of all within it, with labels that match the selector.
     pub async fn within(marathon: &Api, id: &str, label: &str) -> Result<Vec<Self>, Failure> {
-        let [own, selector] = [id, label].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC));
-        let path = format!("/v2/statuses?id={own}&label={selector}");
-        let apps::Statuses { statuses } = marathon.get(&path).await?;
-        Ok(statuses.into_iter().map(Self::from).collect())
+        let query = format!("label={}", utf8_percent_encode(label, NON_ALPHANUMERIC));
+        Ok(Self::read(marathon, id, &query).await?.into_iter().map(Self::from).collect())
+    }
+
+    pub(super) async fn read(
+        marathon: &Api,
+        id: &str,
+        query: &str,
+    ) -> Result<Vec<apps::Status>, Failure> {
+        let path = format!("/v2/statuses?id={}&{query}", utf8_percent_encode(id, NON_ALPHANUMERIC));
+        Ok(marathon.get::<apps::Statuses>(&path).await?.statuses)
     }
 
     pub async fn all(marathon: &Api) -> Result<Vec<Self>, Failure> {
@@ -121,6 +129,10 @@ impl Status {
         Ok(all.into_iter().find(|it| it.id == id).unwrap_or_default())
     }
 
+    pub fn is_deploying(&self) -> bool {
+        self.deployments.iter().flatten().next().is_some()
+    }
+
     /// Whether it won't get better by itself.
     pub fn needs_attention(&self) -> bool {
         apps::is_troubled(&self.state)
@@ -128,7 +140,7 @@ impl Status {
 
     /// `paused, 1 of 4 updated`
     pub fn state_with_progress(&self) -> String {
-        match updated([&json!(self.progress)]) {
+        match updated(&self.progress) {
             Some(progress) => format!("{}, {progress}", self.state),
             None => self.state.clone(),
         }

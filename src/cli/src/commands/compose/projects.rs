@@ -19,7 +19,9 @@ pub(super) async fn list(
     Listing { cluster, format, .. }: Listing,
 ) -> Result<(), Failure> {
     let mut apps = Status::within(&Api::marathon(&cluster.marathon), "/", "").await?;
-    apps.retain(|it| it.kind == Kind::App && it.labels[COMPOSE_SERVICE].is_string());
+    apps.retain(|it| {
+        it.kind == Kind::App && it.labels.iter().any(|all| all.contains_key(COMPOSE_SERVICE))
+    });
     let jobs = Jobs::read(&cluster, batch, "").await;
     jobs.warn_if_unread();
 

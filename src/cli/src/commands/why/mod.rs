@@ -5,10 +5,12 @@ pub(crate) mod framework;
 mod objects;
 mod task_group;
 
+use meros_api::deployments::Deployment;
 use meros_cli_apps::app;
 use meros_cli_objects::gateway;
 use meros_cli_shared::client::addresses::BatchAddress;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::with_json::WithJson;
 use meros_cli_shared::cluster::agents::{Agent, Agents};
 use meros_cli_shared::cluster::container_ids::Located;
 use meros_cli_shared::cluster::deployment::RUNNING;
@@ -186,8 +188,9 @@ impl Flags {
         if masters::show(master, name, format).await {
             return Ok(true);
         }
-        let deployments: Value = marathon.get(RUNNING).await.unwrap_or_default();
-        if let Some(deployment) = items(&deployments).find(|it| it["id"] == name) {
+        let deployments: Vec<WithJson<Deployment>> =
+            marathon.get(RUNNING).await.unwrap_or_default();
+        if let Some(deployment) = deployments.iter().find(|it| it.id == name) {
             app::deployments::show(deployment, format);
             return Ok(true);
         }

@@ -125,7 +125,7 @@ pub async fn why(batch: &Api, master: &Api, job: &str, run: Option<u64>) -> Resu
         .chain((run.completions != 1).then(|| progress(&run)))
         .for_each(|line| outln!("  {line}"));
     if let Some(demand) = &run.demand {
-        let demands = Demands::read(master, &demand.framework_id).await;
+        let demands = Demands::read(master, &demand.framework_id).await.without_quotas();
         let sentences = demands.sentences(&demand.id, |_| false);
         sentences.iter().for_each(|line| outln!("  {}", escape(line)));
     }
