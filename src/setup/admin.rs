@@ -7,7 +7,7 @@ use meros_access::api_token;
 use meros_api::hosts::{Hosts, Trouble};
 use meros_api::images::Copies;
 use meros_api::masters::{JoinTokens, Master, Masters, MemberOrder, RecoveryKeyOrder};
-use meros_cli::{Api, Failure, join_token, upgrade};
+use meros_cli::{Api, Failure, Frameworks, join_token, upgrade};
 use meros_master::backup::RecoveryKey;
 use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
@@ -127,9 +127,8 @@ impl Admin {
     }
 
     pub(super) async fn has_framework(&self, name: &str) -> Result<bool, Failure> {
-        let summary: Value = self.api.get("/state-summary").await?;
-        let mut frameworks = summary["frameworks"].as_array().into_iter().flatten();
-        Ok(frameworks.any(|it| it["name"] == name && it["active"] == true))
+        let all = Frameworks::without_tasks(&self.api).await?.frameworks;
+        Ok(all.iter().any(|it| it.name == name && it.active))
     }
 
     /// The user of the tasks that name none, if a framework with this name and principal is registered.
@@ -138,12 +137,10 @@ impl Admin {
         name: &str,
         principal: &str,
     ) -> Result<Option<String>, Failure> {
-        let answer = self.api.operator_call("get_frameworks", json!({})).await?;
-        let all = answer["get_frameworks"]["frameworks"].as_array().into_iter().flatten();
-        let found = all
-            .map(|it| &it["framework_info"])
-            .find(|it| it["name"] == name && it["principal"] == principal);
-        Ok(found.and_then(|it| it["user"].as_str()).map(str::to_owned))
+        let all = Frameworks::without_tasks(&self.api).await?.frameworks;
+        let found =
+            all.iter().find(|it| it.name == name && it.principal.as_deref() == Some(principal));
+        Ok(found.map(|it| it.user.clone()))
     }
 
     /// Those on the server at `address` that the leader misses.

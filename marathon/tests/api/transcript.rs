@@ -14,7 +14,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use meros_api::workload::Workload;
+use serde_json::{Value, json};
 
 use crate::http_client::{self, Answer};
 
@@ -40,6 +41,25 @@ pub(crate) async fn play(name: &str, transcript: &str, address: &str) {
         let answer =
             http_client::send(address, &exchange.method, &path, &exchange.headers, &body).await;
         check(&exchange, &answer, address, &mut kept, &place);
+        check_definitions(&serde_json::from_slice(&answer.body).unwrap_or_default(), &place);
+    }
+}
+
+/// Commands read each app and pod of an answer with the types of `meros_api`, which must lose nothing of it.
+fn check_definitions(part: &Value, place: &str) {
+    let is_definition = part.get("backoffSeconds").is_some() || part.get("scheduling").is_some();
+    match part {
+        _ if is_definition => {
+            let read = serde_json::from_value::<Workload>(part.clone());
+            assert_eq!(
+                json!(read.unwrap_or_else(|error| panic!("{place}: {error}: {part}"))),
+                *part,
+                "{place}"
+            );
+        }
+        Value::Array(all) => all.iter().for_each(|one| check_definitions(one, place)),
+        Value::Object(all) => all.values().for_each(|one| check_definitions(one, place)),
+        _ => {}
     }
 }
 

@@ -157,13 +157,6 @@ pub struct Attempt {
     pub logs: Option<String>,
 }
 
-impl JobStatus {
-    /// Empty for a mere definition.
-    pub fn of(job: &serde_json::Value) -> Self {
-        Self::deserialize(&job["status"]).unwrap_or_default()
-    }
-}
-
 impl Run {
     pub fn attempts(&self) -> std::slice::Iter<'_, Attempt> {
         self.attempts.as_deref().unwrap_or_default().iter()

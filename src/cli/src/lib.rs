@@ -20,6 +20,7 @@ pub use meros_cli_shared::client::addresses::Cluster;
 pub use meros_cli_shared::client::api::Api;
 pub use meros_cli_shared::client::credential::act_as_key_holder;
 pub use meros_cli_shared::cluster::follower::{Follower, Progress};
+pub use meros_cli_shared::cluster::frameworks::Frameworks;
 pub use meros_cli_shared::failure::{EXIT_FAILED, Failure, carry_out, fail};
 pub use meros_cli_shared::output::print::{print, print_error};
 pub use meros_cli_shared::output::table::Table;

@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use meros_draft::json::{items, text};
+use meros_api::workload::{App, Workload};
 use meros_draft::named_volumes;
-use meros_draft::networks::{DEFAULT, names};
+use meros_draft::networks::DEFAULT;
 use meros_proto::labels::{
     COMPOSE_DEFAULTS, COMPOSE_DOMAINS, COMPOSE_SERVICE, DNS_SEARCH, IMAGE_HEALTHCHECK, KEEP_FILES,
 };
-use serde_json::Value;
 
 use crate::folder_choice::Choice;
 use crate::networks::Fabric;
@@ -120,83 +119,60 @@ impl Default for Deployed {
 
 impl Deployed {
     /// `members` are the project's apps and jobs, as their frameworks show them.
-    pub fn of<'a>(members: impl Iterator<Item = &'a Value> + Clone) -> Self {
-        let embeds = |member: &&Value| {
-            let task = member.get("task").unwrap_or(member);
-            meros_draft::configs::is_in(&task["fetch"]) && task["secrets"].is_null()
-        };
-        let embedding = members
-            .clone()
-            .filter(embeds)
-            .map(|it| text(&it["labels"][COMPOSE_SERVICE]).to_owned());
+    pub fn of<'a>(members: impl Iterator<Item = &'a Workload> + Clone) -> Self {
         // `meros app update` may have moved a single service, and `up` undoes that.
         let fabrics = Vec::from_iter(members.clone().filter_map(fabric_of));
         let bridged = fabrics.iter().filter(|it| **it == Fabric::Bridges).count();
         let most =
             if 2 * bridged >= fabrics.len() { Fabric::Bridges } else { Fabric::ClusterNetworks };
-        let lists = |of_app, of_job| {
-            members
-                .clone()
-                .filter_map(move |it: &'a Value| it.pointer(of_app).or(it.pointer(of_job)))
-        };
-        let volumes =
-            lists("/container/volumes", "/task/docker/volumes").flat_map(named_volumes::names);
-        let docker_volumes = lists("/container/docker/parameters", "/task/docker/parameters")
-            .flat_map(items)
-            .filter_map(|it| named_volumes::of_docker(text(&it["key"]), text(&it["value"])));
-        let apps = members.clone().filter(|it| it.get("task").is_none());
-        let entry = |app: &Value| {
-            let defaults = Defaults::named(text(&app["labels"][COMPOSE_DEFAULTS]));
-            Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), defaults))
-        };
-        let images = lists("/container/docker/image", "/task/docker/image")
-            .filter_map(|it| text(it).split('@').next());
-        let mounts = lists("/container/volumes", "/task/docker/volumes").flat_map(items);
-        let host_paths =
-            mounts.filter(|it| it["mode"] != "RO").filter_map(|it| it["hostPath"].as_str());
-        let mounted =
-            apps.clone().flat_map(|it| items(&it["container"]["volumes"])).filter_map(|it| {
-                Some((
-                    it["external"]["name"].as_str()?.to_owned(),
-                    text(&it["containerPath"]).to_owned(),
-                ))
-            });
-        let folders = BTreeMap::from_iter(members.clone().flat_map(Choice::stored_in));
-        let domains = |app: &Value| {
-            let all = app["labels"][COMPOSE_DOMAINS].as_str()?.split(',').map(str::to_owned);
-            Some((app["labels"][COMPOSE_SERVICE].as_str()?.to_owned(), all.collect()))
-        };
-        let keeping_files = apps.clone().filter(|it| it["labels"][KEEP_FILES] == "true");
-        let services = members.clone().filter_map(|it| it["labels"][COMPOSE_SERVICE].as_str());
-        let starting_first = apps
-            .clone()
-            .filter(|app| app["upgradeStrategy"]["maximumOverCapacity"].as_f64() > Some(0.0))
-            .map(|app| text(&app["labels"][COMPOSE_SERVICE]).to_owned());
-        let grace = |app: &Value| {
-            let seconds = app["healthChecks"][0]["gracePeriodSeconds"].as_u64()?;
-            Some((text(&app["labels"][COMPOSE_SERVICE]).to_owned(), seconds))
-        };
-        let without_retries =
-            apps.clone().filter(|app| app["labels"][IMAGE_HEALTHCHECK].is_null()).filter_map(grace);
-        Self {
-            without_retries: without_retries.collect(),
-            starting_first: starting_first.collect(),
-            services: services.map(str::to_owned).collect(),
-            keeping_files: keeping_files
-                .map(|it| text(&it["labels"][COMPOSE_SERVICE]).to_owned())
-                .collect(),
-            images: images.map(str::to_owned).collect(),
-            host_paths: host_paths.map(PathBuf::from).collect(),
-            sends_folders: !folders.is_empty(),
-            folders,
-            domains: apps.clone().filter_map(domains).collect(),
-            apps: apps.filter_map(entry).collect(),
-            embedding: embedding.collect(),
-            volumes: volumes.map(str::to_owned).collect(),
-            mounted_volumes: mounted.collect(),
-            docker_volumes: docker_volumes.collect(),
-            fabric: (!fabrics.is_empty()).then_some(most),
-            ..Self::default()
+        let mut deployed =
+            Self { fabric: (!fabrics.is_empty()).then_some(most), ..Self::default() };
+        for member in members {
+            let Some(service) = member.labels().of(COMPOSE_SERVICE) else { continue };
+            deployed.add_member(service, member);
+            member.as_app().into_iter().for_each(|app| deployed.add_app(service, app));
+        }
+        deployed.sends_folders = !deployed.folders.is_empty();
+        deployed
+    }
+
+    fn add_member(&mut self, service: &str, member: &Workload) {
+        self.services.insert(service.to_owned());
+        if meros_draft::configs::is_in(member.fetch()) && member.secrets().is_empty() {
+            self.embedding.insert(service.to_owned());
+        }
+        let images = member.images().into_iter().filter_map(|image| image.split('@').next());
+        self.images.extend(images.map(str::to_owned));
+        self.folders.extend(Choice::stored_in(member));
+        for volume in member.volumes() {
+            self.volumes.extend(volume.in_cluster().map(str::to_owned));
+            self.host_paths.extend(
+                volume.host_path.text().filter(|_| !volume.is_read_only()).map(PathBuf::from),
+            );
+        }
+        let options = member.parameters().iter();
+        self.docker_volumes
+            .extend(options.filter_map(|it| named_volumes::of_docker(&it.key, &it.value)));
+    }
+
+    fn add_app(&mut self, service: &str, app: &App) {
+        let name = || service.to_owned();
+        self.apps.insert(name(), app.labels.of(COMPOSE_DEFAULTS).and_then(Defaults::named));
+        self.keeping_files.extend((app.labels.of(KEEP_FILES) == Some("true")).then(name));
+        self.starting_first
+            .extend((app.upgrade_strategy.maximum_over_capacity.as_f64() > 0.0).then(name));
+        if let Some(all) = app.labels.of(COMPOSE_DOMAINS) {
+            self.domains.insert(name(), all.split(',').map(str::to_owned).collect());
+        }
+        if let Some(check) =
+            app.health_checks.first().filter(|_| !app.labels.contains_key(IMAGE_HEALTHCHECK))
+        {
+            self.without_retries.insert(name(), *check.grace_period_seconds);
+        }
+        for volume in app.container.volumes.iter().filter(|volume| volume.external.name.is_given())
+        {
+            self.mounted_volumes
+                .push((volume.external.name.to_string(), volume.container_path.to_string()));
         }
     }
 
@@ -263,22 +239,25 @@ impl Defaults {
 }
 
 /// `None`: the app or job has its host's network, or none.
-fn fabric_of(member: &Value) -> Option<Fabric> {
-    let of_job = &member["task"]["docker"];
-    let mut parameters = items(&member["container"]["docker"]["parameters"]);
+fn fabric_of(member: &Workload) -> Option<Fabric> {
+    if let Some(job) = member.as_job() {
+        let docker = &job.task.docker;
+        return match docker.network.as_str() {
+            "bridge" => Some(Fabric::Bridges),
+            _ => docker.networks().next().map(|_| Fabric::ClusterNetworks),
+        };
+    }
+    let is_cut_off =
+        member.parameters().iter().any(|it| *it.key == "network" && *it.value == "none");
     // Other networks come from `meros app update`.
-    let groups = text(&member["labels"][DNS_SEARCH]).split(',');
+    let groups = member.labels().of(DNS_SEARCH).unwrap_or_default().split(',');
     let is_own = |name: &str| {
         name == DEFAULT || groups.clone().any(|it| it.rsplit('/').next() == Some(name))
     };
-    match (text(&member["networks"][0]["mode"]), text(&of_job["network"])) {
-        _ if parameters.any(|it| it["key"] == "network" && it["value"] == "none") => None,
-        ("container/bridge", _) | (_, "bridge") => Some(Fabric::Bridges),
-        ("container", _) => {
-            names(&member["networks"]).any(is_own).then_some(Fabric::ClusterNetworks)
-        }
-        (_, "" | "host" | "none") if of_job["networks"].is_null() => None,
-        _ => Some(Fabric::ClusterNetworks),
+    match member.as_app()?.networks.first().filter(|_| !is_cut_off)?.mode.as_str() {
+        "container/bridge" => Some(Fabric::Bridges),
+        "container" => member.networks().into_iter().any(is_own).then_some(Fabric::ClusterNetworks),
+        _ => None,
     }
 }
 

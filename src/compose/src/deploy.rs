@@ -1,7 +1,6 @@
 //! A service's `deploy`: replicas, resources, placement and updates.
 
 use meros_draft::constraints::{self, Constraint};
-use meros_draft::json::items;
 use meros_draft::resources::{self, CPUS, Limit, MEMORY_MIB};
 use meros_draft::units::{cpus, duration, mebibytes, ratio};
 use meros_draft::updates::{ORDERS, STOPS_FIRST, Update, runs_alone};
@@ -26,10 +25,10 @@ pub(crate) fn replicas(service: &mut Service<'_>) -> Checked {
         if let Some(replicas) = replicas {
             return Err(replicas.message("a global service has one instance on each agent"));
         }
-        service.set("global", true, node.required("deploy.mode")?);
+        service.edit(node.required("deploy.mode")?).global.set(true);
     }
     let instances = replicas.map_or(Ok(1), |it| it.parse(count))?;
-    service.set("instances", instances, replicas.unwrap_or(node));
+    service.edit(replicas.unwrap_or(node)).instances.set(instances);
     Ok(())
 }
 
@@ -65,8 +64,8 @@ pub(crate) fn resources(service: &mut Service<'_>) -> Checked {
         let number = device.get("count").filter(|it| it.text() != Ok("all"));
         let number =
             number.ok_or_else(|| device.message("GPUs are reserved by number: give a 'count'"))?;
-        let before = service.draft.get("gpus").as_u64().unwrap_or(0);
-        service.set("gpus", before + u64::from(number.parse(count)?), device);
+        let before = service.draft.gpus.as_f64() as u64;
+        service.edit(device).gpus.set(before + u64::from(number.parse(count)?));
     }
     Ok(())
 }
@@ -150,8 +149,8 @@ fn starts_first(service: &Service<'_>) -> Checked<bool> {
     let needs_its_place = runs_alone(draft)
         || draft.updates_singly()
         || draft.has_host_network()
-        || !draft.get("gpus").is_null()
-        || items(&draft.get("container")["volumes"]).any(|volume| volume["mode"] != "RO")
+        || draft.gpus.is_given()
+        || draft.container.volumes.iter().any(|volume| !volume.is_read_only())
         || has("devices")?
         || has("volumes_from")?
         || !node.items_at("volumes")?.iter().all(is_read_only);

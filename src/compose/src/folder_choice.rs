@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use meros_draft::json::text;
+use meros_api::workload::Workload;
 use meros_proto::labels::COMPOSE_FOLDERS;
-use serde_json::Value;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Choice {
@@ -44,9 +43,10 @@ impl Choice {
     }
 
     /// Those in the label of an app or job, by the folders' names.
-    pub(crate) fn stored_in(member: &Value) -> Vec<(String, Self)> {
+    pub(crate) fn stored_in(member: &Workload) -> Vec<(String, Self)> {
         let stored: BTreeMap<String, String> =
-            serde_json::from_str(text(&member["labels"][COMPOSE_FOLDERS])).unwrap_or_default();
+            serde_json::from_str(member.labels().of(COMPOSE_FOLDERS).unwrap_or_default())
+                .unwrap_or_default();
         stored
             .into_iter()
             .filter_map(|(name, word)| Some((name, Self::parse(&word).ok()?)))

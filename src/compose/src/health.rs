@@ -32,23 +32,21 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     };
     let mut definition = timing(check)?.command_check(&command);
     if !has_shell {
-        definition["command"]["shell"] = false.into();
+        definition.command.shell.set(false);
     }
     // Docker Compose replaces no unhealthy container. The retries then only delay each verdict.
     if service.defaults == Defaults::Compose {
-        let [grace, interval, retries] =
-            ["gracePeriodSeconds", "intervalSeconds", "maxConsecutiveFailures"]
-                .map(|field| definition[field].as_u64().unwrap_or(1));
-        let more = interval.saturating_mul(retries - 1);
-        definition["gracePeriodSeconds"] = grace.saturating_add(more).into();
-        definition["maxConsecutiveFailures"] = 0.into();
+        let retries = std::mem::take(&mut *definition.max_consecutive_failures);
+        let more = definition.interval_seconds.saturating_mul(retries - 1);
+        let grace = definition.grace_period_seconds.saturating_add(more);
+        definition.grace_period_seconds.set(grace);
         // The label would restart a deployed service whose check is unchanged.
         let deployed = service.deployed.without_retries.get(service.name).copied();
-        if check.get("retries").is_some() && deployed != definition["gracePeriodSeconds"].as_u64() {
+        if check.get("retries").is_some() && deployed != Some(grace) {
             service.label(IMAGE_HEALTHCHECK, &format!("retries={retries}"));
         }
     }
-    service.set("healthChecks", vec![definition], check);
+    service.edit(check).health_checks.set([definition]);
     Ok(())
 }
 

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use meros_draft::json::{items, text};
+use meros_api::workload::{self, App, JobDocker, JobTask, Labels};
 use meros_draft::restarts::Condition;
 use meros_proto::labels::{COMPOSE_DEFAULTS, LINKS};
+use meros_proto::time::Timestamp;
 use meros_services::labels::{ALIASES, SEARCH};
 use meros_services::names::search_domains;
 use serde_json::{Value, json};
@@ -33,11 +34,13 @@ pub struct Job {
     pub service: String,
     pub kind: Kind,
     /// For the batch framework's own API.
-    pub definition: Value,
+    pub definition: workload::Job,
     /// False with 0 replicas.
     pub runs: bool,
     /// In the files.
     pub place: String,
+    /// When a file of the project was last changed that it mounts, and that is not part of its definition.
+    pub files_changed: Option<Timestamp>,
 }
 
 /// What the ids of a project's jobs begin with. `group` is the project's id.
@@ -102,24 +105,33 @@ pub(crate) fn map(service: &mut Service<'_>, marathon: &str) -> Checked<Job> {
     for domain in search_domains(&names.segment, &groups, marathon) {
         service.parameter("dns-search", &domain);
     }
-    if service.draft.get("tty") == true {
+    if *service.draft.tty {
         service.parameter("tty", "true");
     }
-    let app = service.draft.definition();
-    let mut labels = app["labels"].as_object().cloned().unwrap_or_default();
+    let app = App::clone(&service.draft);
+    let mut labels = Labels::clone(&app.labels);
     labels.retain(|key, _| ![COMPOSE_DEFAULTS, LINKS, ALIASES, SEARCH].contains(&key.as_str()));
-    let replicas = app["instances"].as_u64().unwrap_or(1);
-    let definition = json!({
-        "id": job_prefix(&project.id) + &names.segment,
-        "labels": labels,
-        "task": task(service, &app)?,
-        "completions": replicas.max(1),
-        "everyAgent": app["global"] == true,
-        "retry": retry(service)?,
-        "overlap": "forbid",
-        "historyLimit": HISTORY_LIMIT,
-    });
-    Ok(Job { service: name.to_owned(), kind, definition, runs: replicas > 0, place: node.place() })
+    let replicas = app.instances.given().copied().unwrap_or(1);
+    let mut definition = workload::Job {
+        id: (job_prefix(&project.id) + &names.segment).into(),
+        labels: labels.into(),
+        task: task(service, &app)?.into(),
+        ..workload::Job::default()
+    };
+    definition.completions.set(replicas.max(1));
+    definition.every_agent.set(*app.global);
+    definition.retry.set(retry(service)?);
+    definition.overlap.set("forbid");
+    definition.history_limit.set(HISTORY_LIMIT);
+    let files_changed = service.folders.last_change_in_place(service.project, name);
+    Ok(Job {
+        service: name.to_owned(),
+        kind,
+        definition,
+        runs: replicas > 0,
+        place: node.place(),
+        files_changed,
+    })
 }
 
 fn report_differences(service: &mut Service<'_>) -> Checked {
@@ -136,14 +148,22 @@ fn report_differences(service: &mut Service<'_>) -> Checked {
     if storage::has_persistent(service.project, node) {
         return Err(node.message("is a job, and so can't have a persistent volume"));
     }
-    match service.draft.get("gpus").is_null() {
-        true => Ok(()),
-        false => Err(node.message("is a job, and so can't have GPUs")),
+    match service.draft.gpus.is_given() {
+        true => Err(node.message("is a job, and so can't have GPUs")),
+        false => Ok(()),
     }
 }
 
-fn task(service: &mut Service<'_>, app: &Value) -> Checked<Value> {
-    let (node, mut docker) = (service.node, app["container"]["docker"].clone());
+fn task(service: &mut Service<'_>, app: &App) -> Checked<JobTask> {
+    let (node, own) = (service.node, &app.container.docker);
+    let mut docker = JobDocker {
+        image: own.image.clone(),
+        force_pull_image: own.force_pull_image.clone(),
+        privileged: own.privileged.clone(),
+        parameters: own.parameters.clone(),
+        volumes: meros_draft::named_volumes::for_job(&app.container.volumes).into(),
+        ..JobDocker::default()
+    };
     let networks = match &service.names.attachment {
         Attachment::Bridge => vec!["bridge".to_owned()],
         Attachment::Host => vec!["host".to_owned()],
@@ -151,21 +171,26 @@ fn task(service: &mut Service<'_>, app: &Value) -> Checked<Value> {
         Attachment::Cluster(all) => all.keys().cloned().collect(),
     };
     meros_draft::networks::set_of_job(&mut docker, &networks);
-    docker["volumes"] = meros_draft::named_volumes::for_job(&app["container"]["volumes"]);
+    let is_for_jobs = |words: &Vec<String>| matches!(words[1].as_str(), "IS" | "LIKE" | "UNLIKE");
     let (constraints, others): (Vec<_>, Vec<_>) =
-        items(&app["constraints"]).partition(|it| matches!(text(&it[1]), "IS" | "LIKE" | "UNLIKE"));
+        app.constraints.iter().cloned().partition(is_for_jobs);
     if !others.is_empty() {
         service
             .report
             .warn(node.required("deploy.placement")?, "only the constraints apply to a job");
     }
-    let grace = &app["taskKillGracePeriodSeconds"];
-    let mut task = json!({"docker": docker, "constraints": constraints, "killGraceSeconds": grace});
-    for field in ["args", "env", "fetch", "cpus", "mem", "resourceLimits", "user"] {
-        if !app[field].is_null() {
-            task[field] = app[field].clone();
-        }
-    }
+    let mut task = JobTask {
+        docker: docker.into(),
+        constraints: constraints.into(),
+        kill_grace_seconds: app.task_kill_grace_period_seconds.clone(),
+        args: app.args.clone(),
+        fetch: app.fetch.clone(),
+        cpus: app.cpus.clone(),
+        mem: app.mem.clone(),
+        resource_limits: app.resource_limits.clone(),
+        user: app.user.clone(),
+        ..JobTask::default()
+    };
     meros_draft::secrets::move_to_task(app, &mut task);
     Ok(task)
 }

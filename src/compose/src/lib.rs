@@ -44,6 +44,7 @@ mod options;
 mod order;
 mod ordered;
 mod own_files;
+pub mod plan;
 mod ports;
 mod restart;
 mod secrets;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use meros_draft::json::{items, text};
+use meros_api::workload::{Container, Variable};
 use meros_draft::templates;
 use meros_draft::units::{duration, seconds};
 use meros_draft::words::split;
@@ -13,7 +13,6 @@ use meros_proto::docker_options;
 use meros_proto::labels::COMPOSE_SERVICE as SERVICE_LABEL;
 use meros_proto::labels::{COMPOSE_DEFAULTS, DNS_OWN_NAMES, ENV_PREFIX, LINKS};
 use meros_services::labels;
-use serde_json::{Value, json};
 
 use crate::files::{read_text, shown};
 use crate::kind::Kind;
@@ -85,13 +84,13 @@ fn check_runtime(service: &mut Service<'_>) -> Checked {
     if !deployed.sends_folders || deployed.has_docker || deployed.has_app(service.name) {
         return Ok(());
     }
-    let docker = &service.draft.get("container")["docker"];
-    let options = items(&docker["parameters"]).map(|it| (text(&it["key"]), text(&it["value"])));
+    let docker = &service.draft.container.docker;
+    let options = docker.parameters.iter().map(|it| (it.key.as_str(), it.value.as_str()));
     let needy = options
         .filter(|(key, value)| docker_options::check(RuntimeKind::Mesos, key, value).is_err())
         .filter(|(key, value)| docker_options::check(RuntimeKind::Docker, key, value).is_ok())
         .map(|(key, value)| format!("--{key} {value}"));
-    let privileged = (docker["privileged"] == true).then(|| "privileged".to_owned());
+    let privileged = docker.privileged.then(|| "privileged".to_owned());
     if let Some(what) = privileged.into_iter().chain(needy).next() {
         return Err(service
             .node
@@ -131,9 +130,9 @@ fn check_remapping(service: &mut Service<'_>) -> Checked {
 fn identity(service: &mut Service<'_>) -> Checked {
     let Service { name, node, names, project, .. } = *service;
     let id = |segment: &String| format!("{}/{segment}", project.id);
-    service.set("id", id(&names.segment), node);
+    service.edit(node).id.set(id(&names.segment));
     if !names.apps_before.is_empty() {
-        service.set("dependencies", Value::from_iter(names.apps_before.iter().map(id)), node);
+        service.edit(node).dependencies.extend(names.apps_before.iter().map(id));
     }
     service.label(SERVICE_LABEL, name);
     service.label(COMPOSE_DEFAULTS, service.defaults.name());
@@ -157,23 +156,23 @@ fn image(service: &mut Service<'_>) -> Checked {
     node.entries()?;
     let built = crate::builds::map(service)?;
     let name = built.as_deref().map_or_else(|| pulled_image(node), Ok)?;
-    *service.container() = json!({"type": "DOCKER", "docker": {"image": name}});
+    *service.container() = Container::of_image(name);
     match node.text_at("pull_policy")? {
         _ if built.is_some() => {}
         None | Some("missing" | "if_not_present") => {}
-        Some("always") => service.container()["docker"]["forcePullImage"] = true.into(),
+        Some("always") => service.container().docker.force_pull_image.set(true),
         Some(_) => service
             .report
             .warn(node.required("pull_policy")?, "is ignored: a missing image is pulled"),
     }
     if node.is_on("privileged")? {
-        service.container()["docker"]["privileged"] = true.into();
+        service.container().docker.privileged.set(true);
     }
     if node.is_on("tty")? {
-        service.set("tty", true, node);
+        service.edit(node).tty.set(true);
     }
     let grace = node.parse_at("stop_grace_period", duration)?.unwrap_or(STOP_GRACE);
-    service.set("taskKillGracePeriodSeconds", seconds(grace), node);
+    service.edit(node).task_kill_grace_period_seconds.set(seconds(grace));
     Ok(())
 }
 
@@ -202,7 +201,7 @@ fn command(service: &mut Service<'_>) -> Checked {
         arguments.extend(words(command, service.report)?);
     }
     if !arguments.is_empty() {
-        service.set("args", arguments, node.get("command").unwrap_or(node));
+        service.edit(node.get("command").unwrap_or(node)).args.set(arguments);
     }
     Ok(())
 }
@@ -238,7 +237,8 @@ fn environment(service: &mut Service<'_>) -> Checked {
         };
     }
     if !all.is_empty() {
-        service.set("env", json!(all), node.get("environment").unwrap_or(node));
+        let all = all.into_iter().map(|(name, value)| (name, Variable::Text(value)));
+        service.edit(node.get("environment").unwrap_or(node)).env.extend(all);
     }
     Ok(())
 }
@@ -279,7 +279,7 @@ fn labels(service: &mut Service<'_>) -> Checked {
         service.parameter("label", &format!("{name}={value}"));
     }
     for (name, value) in node.entries_at("deploy.labels")? {
-        if !service.draft.get("labels")[name].is_null() {
+        if service.draft.labels.contains_key(name) {
             return Err(value.message("this label is set by `meros compose`"));
         }
         service.label(name, &text(value)?);

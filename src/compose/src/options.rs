@@ -88,7 +88,7 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         }
     }
     if let Some(user) = node.get(TASK_USER) {
-        service.set("user", user.text()?, user);
+        service.edit(user).user.set(user.text()?);
     }
     // Resolvers apply their search domains first only to names with fewer dots than this.
     let has_own = node

@@ -3,7 +3,6 @@
 //! A new service with one replica keeps its files. Several replicas can't have their data there, and
 //! Swarm keeps nothing. A running service stays as it is, so that neither scaling nor an unchanged file restarts it.
 
-use meros_draft::json::items;
 use meros_proto::labels::KEEP_FILES;
 
 use crate::defaults::Defaults;
@@ -27,7 +26,7 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
         service.label(KEEP_FILES, "true");
     }
     let has_volume =
-        items(&service.draft.get("container")["volumes"]).any(|it| it["external"].is_object());
+        service.draft.container.volumes.iter().any(|volume| volume.external.is_given());
     // Programs such as RabbitMQ keep their data under the host's name, which is otherwise new for each task.
     if keeps
         && has_volume

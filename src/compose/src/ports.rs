@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
-use meros_draft::json::items;
+use meros_api::workload::Network;
 use meros_draft::networks;
 use meros_draft::ports::{OFFERED, published};
-use serde_json::json;
 
 use crate::networks::Attachment;
 use crate::node::Node;
@@ -52,19 +51,19 @@ fn range(text: &str) -> Option<RangeInclusive<u16>> {
 pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     let (node, attachment) = (service.node, &service.names.attachment);
     if let Attachment::Host = attachment {
-        service.set("networks", json!([{"mode": "host"}]), node);
-        service.set("portDefinitions", json!([]), node);
+        service.edit(node).networks.set([Network::of_mode("host")]);
+        service.edit(node).port_definitions.clear();
         for ports in ["ports", "expose"].iter().filter_map(|key| node.get(key)) {
             service.report.warn(ports, "is ignored: the service uses the ports of its host");
         }
         return Ok(());
     }
     let joined = match attachment {
-        Attachment::Cluster(all) => all.keys().map(|it| networks::named(it)).collect(),
-        _ => json!([{"mode": "container/bridge"}]),
+        Attachment::Cluster(all) => all.keys().map(|it| Network::named(it)).collect(),
+        _ => vec![Network::of_mode("container/bridge")],
     };
-    service.set("networks", joined, node.get("networks").unwrap_or(node));
-    service.container()["portMappings"] = json!([]);
+    service.edit(node.get("networks").unwrap_or(node)).networks.set(joined);
+    service.container().port_mappings.clear();
     if let Attachment::None = attachment {
         service.parameter("network", "none");
         for ports in ["ports", "expose"].iter().filter_map(|key| node.get(key)) {
@@ -174,7 +173,7 @@ fn long<'a>(service: &mut Service<'_>, item: &'a Node) -> Checked<Port<'a>> {
 
 fn add(service: &mut Service<'_>, item: &Node, port: &Port<'_>) -> Checked {
     let Port { target, protocol, mode, .. } = port;
-    if items(&service.container()["portMappings"]).len() >= PORTS_MAX {
+    if service.draft.container.port_mappings.len() >= PORTS_MAX {
         return Err(service.node.message(format_args!("has more than {PORTS_MAX} ports")));
     }
     if *target == "0" || target.contains(',') {
@@ -202,15 +201,15 @@ fn set_virtual_addresses(service: &mut Service<'_>) -> Checked {
     let Service { node, names, .. } = *service;
     let has_addresses = node.word_at("deploy.endpoint_mode", &["vip", "dnsrr"])? != Some("dnsrr")
         && !in_cluster_networks(service);
-    for mapping in service.container()["portMappings"].as_array_mut().into_iter().flatten() {
-        let port = mapping["containerPort"].clone();
-        let Some(labels) = mapping["labels"].as_object_mut() else { continue };
+    for mapping in service.container().port_mappings.iter_mut() {
+        let port = *mapping.container_port;
+        let Some(labels) = mapping.labels.given_mut() else { continue };
         if !has_addresses {
             labels.remove("VIP_0");
             continue;
         }
         for (number, alias) in (1..).zip(&names.aliases) {
-            labels.insert(format!("VIP_{number}"), format!("{alias}:{port}").into());
+            labels.insert(format!("VIP_{number}"), format!("{alias}:{port}"));
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ use crate::service::Service;
 /// Swarm's pause before each restart.
 pub(crate) const SWARM_DELAY: Duration = Duration::from_secs(5);
 /// Docker doubles the pause up to this.
-const DOCKER_DELAY_MAX_SECONDS: u32 = 60;
+const DOCKER_DELAY_MAX_SECONDS: u64 = 60;
 
 /// `restart`, and `deploy.restart_policy`, which precedes it.
 pub(crate) struct Policy<'a> {
@@ -84,8 +84,8 @@ pub(crate) fn map(service: &mut Service<'_>) -> Checked {
     match policy.delay.or((service.defaults == Defaults::Swarm).then_some(SWARM_DELAY)) {
         Some(delay) => restarts::set_delay(&mut service.draft, delay, &from.place()),
         None if service.defaults == Defaults::Compose => {
-            service.set("backoffFactor", 2, from);
-            service.set("maxLaunchDelaySeconds", DOCKER_DELAY_MAX_SECONDS, from);
+            service.edit(from).backoff_factor.set(2);
+            service.edit(from).max_launch_delay_seconds.set(DOCKER_DELAY_MAX_SECONDS);
         }
         None => {}
     }

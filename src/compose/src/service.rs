@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use meros_api::workload::{App, Container, Parameter};
 use meros_draft::{Draft, push};
-use serde_json::{Value, json};
 
 use crate::defaults::{Defaults, Deployed};
 use crate::folders::Plan;
@@ -37,21 +37,22 @@ pub(crate) struct Service<'a> {
 }
 
 impl Service<'_> {
-    pub(crate) fn set(&mut self, field: &'static str, value: impl Into<Value>, from: &Node) {
-        self.draft.set(field, value, &from.place());
+    /// The app, to be changed because of `from`.
+    pub(crate) fn edit(&mut self, from: &Node) -> &mut App {
+        self.draft.edit(&from.place())
     }
 
-    pub(crate) fn container(&mut self) -> &mut Value {
-        self.draft.edit("container", &self.node.place())
+    pub(crate) fn container(&mut self) -> &mut Container {
+        &mut self.edit(self.node).container
     }
 
     /// Adds an option of `docker run`.
     pub(crate) fn parameter(&mut self, key: &str, value: &str) {
-        push(&mut self.container()["docker"]["parameters"], json!({"key": key, "value": value}));
+        push(&mut self.container().docker.parameters, Parameter::new(key, value));
     }
 
     pub(crate) fn label(&mut self, name: &str, value: &str) {
-        self.draft.edit("labels", &self.node.place())[name] = value.into();
+        self.edit(self.node).labels.put(name, Some(value));
     }
 
     /// Refuses a path of the host that none of the cluster's hosts can have.

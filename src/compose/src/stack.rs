@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meros_api::workload::{App, Workload};
 use meros_draft::Draft;
-use meros_draft::json::{items, text};
 use meros_draft::ports::ingress_ports;
 use meros_proto::docker_options;
 use meros_proto::spelling::suggestion;
@@ -150,31 +150,38 @@ impl Stack {
         self.apps.iter().map(Draft::definition).collect()
     }
 
+    /// Its apps, and then its jobs.
+    pub fn members(&self) -> Vec<Workload> {
+        let apps = self.apps.iter().map(|app| App::clone(app).into());
+        apps.chain(self.jobs.iter().map(|job| job.definition.clone().into())).collect()
+    }
+
     /// The body for `PUT /v2/groups`, with `jobs` if there are any.
     pub fn group(&self) -> Value {
         let mut group = json!({"id": self.id, "apps": self.definitions()});
         if !self.jobs.is_empty() {
-            group["jobs"] = self.jobs.iter().map(|job| job.definition.clone()).collect();
+            group["jobs"] = self.jobs.iter().map(|job| json!(job.definition)).collect();
         }
         group
     }
 
     pub fn ids(&self) -> Vec<String> {
-        self.apps.iter().map(|app| text(app.get("id")).to_owned()).collect()
+        self.apps.iter().map(|app| app.id.to_string()).collect()
     }
 
     /// Names the services whose options not every agent supports.
     pub fn option_warnings(&self) -> Vec<String> {
         let apps = self.apps.iter().enumerate().map(|(index, app)| {
             let place = self.locate_among(&[index], "(0)/container/docker/parameters");
-            (place.unwrap_or_default(), &app.get("container")["docker"])
+            (place.unwrap_or_default(), &app.container.docker.parameters)
         });
-        let jobs = self.jobs.iter().map(|it| (it.place.clone(), &it.definition["task"]["docker"]));
+        let jobs =
+            self.jobs.iter().map(|it| (it.place.clone(), &it.definition.task.docker.parameters));
         let mut lines = Vec::new();
-        for (place, docker) in apps.chain(jobs) {
-            let options = items(&docker["parameters"]);
-            let warnings =
-                docker_options::warnings(options.map(|it| (text(&it["key"]), text(&it["value"]))));
+        for (place, options) in apps.chain(jobs) {
+            let warnings = docker_options::warnings(
+                options.iter().map(|it| (it.key.as_str(), it.value.as_str())),
+            );
             lines.extend(warnings.iter().map(|warning| format!("{place}: {warning}")));
         }
         lines
@@ -286,11 +293,11 @@ fn check_ports(apps: &[(&Member<'_>, &Draft)], names: &Names<'_>, report: &mut R
     let needed = BTreeSet::from_iter(names.0.values().flat_map(|it| &it.needs).map(String::as_str));
     let mut publishers = BTreeMap::new();
     for (Member { name, node, .. }, app) in apps {
-        let (id, mappings) = (text(app.get("id")), &app.get("container")["portMappings"]);
+        let (id, mappings) = (app.id.as_str(), &app.container.port_mappings);
         let own = &names.0[name];
         if matches!(own.attachment, Attachment::Bridge)
             && !own.networks.is_empty()
-            && items(mappings).len() == 0
+            && mappings.is_empty()
         {
             let why = "declares no port and so is reachable only on its own host";
             // Stack files rarely have `depends_on`, since Swarm ignores it.
@@ -301,8 +308,8 @@ fn check_ports(apps: &[(&Member<'_>, &Draft)], names: &Names<'_>, report: &mut R
                 report.warn(node, format_args!("{why}: add 'expose', with [] if it has none"));
             }
         }
-        for mapping in items(mappings) {
-            let protocol = text(&mapping["protocol"]);
+        for mapping in mappings.iter() {
+            let protocol = mapping.protocol.as_str();
             for port in ingress_ports(mapping) {
                 if let Some(other) = publishers.insert((port, protocol), id) {
                     let why = format!("{other} publishes {port}/{protocol}, too");

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use meros_api::workload::Volume;
 use meros_draft::units::mebibytes;
 use meros_draft::{mounts, named_volumes, push};
 use meros_proto::placeholders;
-use serde_json::json;
 
 use crate::files::PASTED_HAS_NO_FILES;
 use crate::folder_mounts::Folder;
@@ -361,12 +361,15 @@ fn persistent(service: &mut Service<'_>, mount: &Mount<'_>, volume: &Node, size:
     }
     // The prefix avoids the sandbox's other files.
     let folder = format!("volume-{key}");
-    let definition =
-        json!({"containerPath": folder, "mode": "RW", "persistent": {"size": size.ceil() as u64}});
-    push(&mut service.container()["volumes"], definition);
+    let mut definition = Volume::at(&folder, false);
+    definition.persistent.size.set(size.ceil() as u64);
+    push(&mut service.container().volumes, definition);
     add_directory(service, &folder, mount);
     // Reservations need a role, and the name of the top-level group is always allowed.
-    service.set("role", project.namespace().unwrap_or(project.id.trim_start_matches('/')), volume);
+    service
+        .edit(volume)
+        .role
+        .set(project.namespace().unwrap_or(project.id.trim_start_matches('/')));
     Ok(())
 }
 

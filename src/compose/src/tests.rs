@@ -6,17 +6,23 @@ mod folders;
 mod jobs;
 mod mapping;
 mod networks;
+mod plans;
 mod search;
 mod volumes;
 
 use std::fs;
 
-use serde_json::Value;
+use meros_api::workload::{App, Job, Workload};
+use meros_draft::json::items;
+use serde_json::{Value, from_value};
 
 use crate::project::{ProjectFlags, Sources};
 use crate::{Deployed, Selection, Stack};
 
 struct Mapped {
+    apps: Vec<App>,
+    jobs: Vec<Job>,
+    /// All of it.
     group: Value,
     /// Errors and warnings, one on each line.
     findings: String,
@@ -48,11 +54,36 @@ fn map_for(files: &[(&str, &[u8])], selection: &Selection, deployed: &Deployed) 
         }
     };
     let relative = |text: String| text.replace(&format!("{}/", folder.display()), "");
-    let group = serde_json::from_str(&relative(group.to_string())).expect("JSON");
-    Mapped { group, findings: relative(findings.join("\n")) }
+    let group: Value = serde_json::from_str(&relative(group.to_string())).expect("JSON");
+    let apps = items(&group["apps"]).map(|app| from_value(app.clone()).expect("an app")).collect();
+    let jobs = items(&group["jobs"]).map(|job| from_value(job.clone()).expect("a job")).collect();
+    Mapped { apps, jobs, group, findings: relative(findings.join("\n")) }
+}
+
+/// A cluster that has these apps and jobs.
+fn deployed_as<'a>(members: impl Iterator<Item = &'a Value>) -> Deployed {
+    let read = |member: &Value| serde_json::from_value(member.clone()).expect("an app or a job");
+    Deployed::of(Vec::from_iter(members.map(read)).iter())
+}
+
+/// The stack of one valid file.
+fn stack_for(file: &str, selection: &Selection, deployed: &Deployed) -> Stack {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let path = folder.path().join("compose.yaml");
+    fs::write(&path, file).expect("it is ours");
+    let sources = Sources::read(&[path], &ProjectFlags::default(), [].into());
+    let (project, mut report) = sources.and_then(Sources::into_project).expect(file);
+    let stack = Stack::of(&project, selection, deployed, &mut report);
+    assert!(report.errors.is_empty(), "{file}: {:?}", report.errors);
+    stack
 }
 
 impl Mapped {
+    fn members(&self) -> Vec<Workload> {
+        let apps = self.apps.iter().cloned().map(Workload::from);
+        apps.chain(self.jobs.iter().cloned().map(Workload::from)).collect()
+    }
+
     /// Checks a part of the first app.
     #[track_caller]
     fn assert_has(&self, pointer: &str, wanted: &Value) {

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use meros_api::workload::Strategy;
 use meros_draft::builds::image_name;
 use meros_draft::{Draft, named_volumes};
-use serde_json::json;
 
 use crate::project::Project;
 
@@ -36,8 +36,7 @@ impl Candidate {
         let place = app.option("/container").unwrap_or_default();
         named_volumes::add(app, &reference, path, (false, false), &place);
         if !self.names_order {
-            let stop_first = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
-            app.set("upgradeStrategy", stop_first, &place);
+            app.edit(&place).upgrade_strategy.set(Strategy::new(0, 0));
         }
         self.targets.push(path.to_owned());
         Some(format!("{} names no volume for {path}, and gets the volume {volume}", self.service))

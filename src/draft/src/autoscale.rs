@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use meros_api::workload::{Autoscale, Labels};
 use meros_proto::labels::AUTOSCALE;
-use serde_json::{Value, json};
 
 use crate::units::seconds;
 use crate::{Draft, Mistake};
@@ -54,10 +54,11 @@ pub fn percent(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| "expecting a percentage such as 70".to_owned())
 }
 
-/// Whether a definition, as Marathon shows it, is autoscaled.
-pub fn is_on(definition: &Value) -> bool {
-    let label = definition["labels"][AUTOSCALE].as_str().unwrap_or_default();
-    serde_json::from_str::<Value>(label).is_ok_and(|it| !it["max"].is_null())
+/// Whether a stored app or pod with these labels is autoscaled.
+pub fn is_on(labels: &Labels) -> bool {
+    let settings =
+        labels.get(AUTOSCALE).and_then(|json| serde_json::from_str::<Autoscale>(json).ok());
+    settings.is_some_and(|settings| settings.max.is_given())
 }
 
 /// For an attempt to set the number of instances of such an app.
@@ -72,57 +73,47 @@ impl Scaling<'_> {
     /// # Errors
     /// Settings for an app that isn't autoscaled.
     pub fn apply(self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
-        let mut all = Value::Object(draft.extension("autoscale", AUTOSCALE));
+        let mut all = draft.extension(&draft.autoscale, AUTOSCALE);
         match self.bounds {
-            Some(Bounds::Between(min, max)) => (all["min"], all["max"]) = (min.into(), max.into()),
-            Some(Bounds::Off) => all = json!({}),
+            Some(Bounds::Between(min, max)) => (all.min, all.max) = (min.into(), max.into()),
+            Some(Bounds::Off) => all = Autoscale::default(),
             None if self == Self::default() => return Ok(()),
             None => {}
         }
-        if all["max"].is_null() && (Self { bounds: None, ..self }) != Self::default() {
+        if !all.max.is_given() && (Self { bounds: None, ..self }) != Self::default() {
             return Err(Mistake::new("the app isn't autoscaled".to_owned())
                 .hint("add --autoscale MIN:MAX".to_owned()));
         }
         self.set_targets(&mut all);
-        if let Some(idle) = self.idle {
-            all["idleSeconds"] = seconds(idle).into();
-        }
-        for (key, window) in [("scaleUp", self.up_window), ("scaleDown", self.down_window)] {
+        all.idle_seconds.set_if_some(self.idle.map(seconds));
+        for (way, window) in
+            [(&mut all.scale_up, self.up_window), (&mut all.scale_down, self.down_window)]
+        {
             if let Some(window) = window {
-                object_at(&mut all, key)["stabilizationWindowSeconds"] = seconds(window).into();
+                way.stabilization_window_seconds.set(seconds(window));
             }
         }
-        all.as_object_mut().into_iter().for_each(|it| it.retain(|_, value| !value.is_null()));
-        draft.set("autoscale", all, option);
+        draft.edit(option).autoscale.set(all);
         Ok(())
     }
 
-    fn set_targets(self, all: &mut Value) {
-        for (key, target) in [
-            ("cpuPercent", self.cpu_percent),
-            ("memoryPercent", self.memory_percent),
-            ("requestsPerSecond", self.requests_per_second),
+    fn set_targets(self, all: &mut Autoscale) {
+        for (field, target) in [
+            (&mut all.cpu_percent, self.cpu_percent),
+            (&mut all.memory_percent, self.memory_percent),
+            (&mut all.requests_per_second, self.requests_per_second),
         ] {
             if let Some(target) = target {
-                all[key] = json!((target > 0.0).then_some(target));
+                field.set_or_unset((target > 0.0).then_some(target));
             }
         }
         if let Some(target) = self.query_target {
-            all["prometheus"] =
-                json!({"query": all["prometheus"]["query"], "targetPerInstance": target});
+            all.prometheus.target_per_instance.set(target);
         }
         match self.query {
-            Some("") => all["prometheus"] = Value::Null,
-            Some(query) => object_at(all, "prometheus")["query"] = query.into(),
+            Some("") => all.prometheus.unset(),
+            Some(query) => all.prometheus.query.set(query),
             None => {}
         }
     }
-}
-
-/// A label that the user has typed may have anything there.
-fn object_at<'a>(all: &'a mut Value, key: &str) -> &'a mut Value {
-    if !all[key].is_object() {
-        all[key] = json!({});
-    }
-    &mut all[key]
 }

@@ -4,9 +4,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use meros_api::workload::Fetch;
 
-use crate::json::{items, text};
 use crate::{Draft, mounts};
 
 /// The permissions that Docker gives a config.
@@ -22,20 +21,24 @@ pub fn add(
     mode: u32,
     option: &str,
 ) -> Option<&'static str> {
-    let place = |file: &str| items(draft.get("fetch")).position(|it| it["destPath"] == file);
+    let place = |file: &str| draft.fetch.iter().position(|it| *it.dest_path == file);
     let file = file_at(draft, target).unwrap_or_else(|| {
         let mut names = (0_u32..).map(|index| format!("{FOLDER}{index}"));
         names.find(|name| place(name).is_none()).unwrap_or_default()
     });
-    let fetch = json!({
-        "uri": format!("data:;base64,{}", STANDARD.encode(content)),
-        "destPath": file,
-        "extract": false,
-        "executable": mode & 0o111 != 0,
-    });
-    match place(&file) {
-        Some(index) => draft.edit("fetch", option)[index] = fetch,
-        None => draft.append("fetch", fetch, option),
+    let fetch = Fetch {
+        uri: format!("data:;base64,{}", STANDARD.encode(content)).into(),
+        dest_path: file.as_str().into(),
+        extract: false.into(),
+        executable: (mode & 0o111 != 0).into(),
+        ..Fetch::default()
+    };
+    let (known, all) = (place(&file), &mut draft.edit(option).fetch);
+    if let Some(index) = known {
+        all[index] = fetch;
+    } else {
+        let index = crate::push(all, fetch);
+        draft.name(format!("/fetch({index})"), option);
     }
     mounts::add_directory(draft, &file, target, true, option);
     (mode & 0o004 == 0).then_some("the mode is ignored: all users of the container can read it")
@@ -44,20 +47,18 @@ pub fn add(
 /// Removes the config at `target`; returns whether there was one.
 pub fn remove(draft: &mut Draft, target: &str, option: &str) -> bool {
     let Some(file) = file_at(draft, target) else { return false };
-    if let Value::Array(all) = draft.edit("fetch", option) {
-        all.retain(|one| one["destPath"] != file);
-    }
+    draft.edit(option).fetch.retain(|one| *one.dest_path != file);
     mounts::remove(draft, target, option)
 }
 
 /// Whether the `fetch` of an app or a job has one.
-pub fn is_in(fetch: &Value) -> bool {
-    items(fetch).any(|it| text(&it["destPath"]).starts_with(FOLDER))
+pub fn is_in(fetch: &[Fetch]) -> bool {
+    fetch.iter().any(|one| one.dest_path.starts_with(FOLDER))
 }
 
 fn file_at(draft: &Draft, target: &str) -> Option<String> {
-    let volume = items(&draft.get("container")["volumes"]).find(|it| it["containerPath"] == target);
-    Some(text(&volume?["hostPath"]).to_owned()).filter(|file| file.starts_with(FOLDER))
+    let volume = draft.container.volumes.iter().find(|it| *it.container_path == target)?;
+    Some(volume.host_path.to_string()).filter(|file| file.starts_with(FOLDER))
 }
 
 #[cfg(test)]
@@ -72,7 +73,7 @@ mod tests {
         }
         assert!(remove(&mut draft, "/a", "") && !remove(&mut draft, "/a", ""));
         assert!(add(&mut draft, "/c", b"4", 0o400, "").is_some());
-        let files = items(draft.get("fetch")).map(|it| (text(&it["destPath"]), text(&it["uri"])));
+        let files = draft.fetch.iter().map(|it| (it.dest_path.as_str(), it.uri.as_str()));
         let wanted = [("configs/1", "data:;base64,Mw=="), ("configs/0", "data:;base64,NA==")];
         assert_eq!(Vec::from_iter(files), wanted);
         assert_eq!(file_at(&draft, "/b").as_deref(), Some("configs/1"));

@@ -1,8 +1,5 @@
 //! `--constraint`: where instances may run, in Swarm's syntax or Marathon's.
 
-use serde_json::{Value, json};
-
-use crate::json::items;
 use crate::{Draft, Mistake};
 
 /// A constraint, and how it was typed.
@@ -10,7 +7,7 @@ use crate::{Draft, Mistake};
 pub struct Constraint {
     pub text: String,
     /// `["rack", "IS", "r1"]`; null if every agent meets it.
-    pub value: Value,
+    pub value: Vec<String>,
     /// How it works differently than in Swarm.
     pub warning: Option<String>,
 }
@@ -45,7 +42,7 @@ pub fn swarm(text: &str) -> Result<Constraint, String> {
     let field = match (key, &*lower) {
         ("node.hostname", _) => "hostname",
         ("node.platform.os", os) if (os == "linux") == is_equal => {
-            return Ok(Constraint { text, value: Value::Null, warning: None });
+            return Ok(Constraint { text, value: Vec::new(), warning: None });
         }
         ("node.platform.os", _) => return Err("all agents run Linux".to_owned()),
         // An agent that `meros join` didn't set up has no such attribute, and is a worker.
@@ -74,30 +71,39 @@ pub fn spread(text: &str) -> Result<Constraint, String> {
     let label = label_of(text.trim()).ok_or("expecting node.labels.NAME")?;
     Ok(Constraint {
         text: text.to_owned(),
-        value: json!([label, "GROUP_BY"]),
+        value: words(&[label, "GROUP_BY"]),
         warning: Some(format!("becomes a rule: agents without the label {label} aren't used")),
     })
 }
 
 /// Allows at most so many instances on an agent, in place of an earlier limit; 0: any number.
 pub fn set_most_per_agent(draft: &mut Draft, most: u32, option: &str) {
-    let wanted = json!(["hostname", "MAX_PER", most.to_string()]);
-    let is_other = |one: &Value| one[0] == "hostname" && one[1] == "MAX_PER" && *one != wanted;
-    if !draft.get("constraints").is_null()
-        && let Value::Array(all) = draft.edit("constraints", option)
-    {
-        all.retain(|one| !is_other(one));
+    let wanted = words(&["hostname", "MAX_PER", &most.to_string()]);
+    if draft.constraints.is_given() {
+        draft
+            .edit(option)
+            .constraints
+            .retain(|one| !one.starts_with(&wanted[..2]) || *one == wanted);
     }
     if most > 0 {
-        draft.append("constraints", wanted, option);
+        add(draft, wanted, option);
     }
+}
+
+fn add(draft: &mut Draft, constraint: Vec<String>, option: &str) {
+    let index = crate::push(&mut draft.edit(option).constraints, constraint);
+    draft.name(format!("/constraints({index})"), option);
+}
+
+fn words(all: &[&str]) -> Vec<String> {
+    all.iter().map(|word| (*word).to_owned()).collect()
 }
 
 impl Constraint {
     /// Adds it to an app because of `option`.
     pub fn add_to(&self, draft: &mut Draft, option: &str) {
-        if !self.value.is_null() {
-            draft.append("constraints", self.value.clone(), option);
+        if !self.value.is_empty() {
+            add(draft, self.value.clone(), option);
         }
     }
 
@@ -106,14 +112,12 @@ impl Constraint {
     /// # Errors
     /// The app doesn't have it.
     pub fn remove_from(&self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
-        if self.value.is_null() {
+        if self.value.is_empty() {
             return Ok(());
         }
-        let place = items(draft.get("constraints")).position(|one| *one == self.value);
+        let place = draft.constraints.iter().position(|one| *one == self.value);
         let place = place.ok_or_else(|| Mistake::absent(option))?;
-        if let Value::Array(all) = draft.edit("constraints", option) {
-            all.remove(place);
-        }
+        draft.edit(option).constraints.remove(place);
         Ok(())
     }
 }
@@ -128,14 +132,14 @@ fn label_of(key: &str) -> Option<&str> {
     label.filter(|label| !label.is_empty())
 }
 
-fn compare(field: &str, is_equal: bool, value: &str) -> Value {
+fn compare(field: &str, is_equal: bool, value: &str) -> Vec<String> {
     // What IS takes; any other text is compared by a pattern.
     let is_plain = !value.is_empty()
         && value.chars().all(|one| one.is_ascii_alphanumeric() || "_/.-".contains(one));
     match is_equal {
-        true if is_plain => json!([field, "IS", value]),
-        true => json!([field, "LIKE", pattern(value)]),
-        false => json!([field, "UNLIKE", pattern(value)]),
+        true if is_plain => words(&[field, "IS", value]),
+        true => words(&[field, "LIKE", &pattern(value)]),
+        false => words(&[field, "UNLIKE", &pattern(value)]),
     }
 }
 
@@ -151,7 +155,7 @@ fn pattern(text: &str) -> String {
     pattern
 }
 
-fn marathon_constraint(text: &str) -> Result<Value, String> {
+fn marathon_constraint(text: &str) -> Result<Vec<String>, String> {
     let mut parts = text.splitn(3, ':');
     let (field, operator) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     let operator = operator.to_ascii_uppercase();
@@ -162,13 +166,15 @@ fn marathon_constraint(text: &str) -> Result<Value, String> {
         ));
     }
     Ok(match parts.next() {
-        Some(value) => json!([field, operator, value]),
-        None => json!([field, operator]),
+        Some(value) => words(&[field, &operator, value]),
+        None => words(&[field, &operator]),
     })
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -184,7 +190,7 @@ mod tests {
             ("hostname:unique", json!(["hostname", "UNIQUE"])),
             ("rack:LIKE:r[1:2]", json!(["rack", "LIKE", "r[1:2]"])),
         ] {
-            assert_eq!(constraint(text).expect(text).value, value, "{text}");
+            assert_eq!(json!(constraint(text).expect(text).value), value, "{text}");
         }
     }
 

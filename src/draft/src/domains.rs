@@ -3,18 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
+use meros_api::workload::{Port, Rule, Variable};
 use meros_proto::labels::ROUTES;
 use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_MODE};
-use serde_json::{Value, json};
 
-use crate::json::{items, text};
-use crate::ports::{has_protocol, published};
+use crate::ports::published;
 use crate::site::SiteSettings;
 use crate::units::seconds;
 use crate::{Draft, Mistake, push};
 
-/// The keys of a rule that keep visitors out.
-const GUARDS: [&str; 2] = ["login", "allow"];
 /// Of an image for which no port is named or defined.
 const DEFAULT_PORT: u16 = 80;
 
@@ -82,6 +79,11 @@ impl Domain {
             .fold(format!("{}{}", self.name, self.path), |text, port| format!("{text}:{port}"))
     }
 
+    #[must_use]
+    pub fn at_port(self, port: u16) -> Self {
+        Self { port: Some(port), ..self }
+    }
+
     pub fn has_port(&self) -> bool {
         self.port.is_some()
     }
@@ -96,7 +98,7 @@ impl Domain {
         settings: &RuleSettings,
         option: &str,
     ) -> Result<(), Mistake> {
-        self.add_from(json!({}), draft, settings, option)
+        self.add_from(Rule::default(), draft, settings, option)
     }
 
     /// The same, but a new rule begins with the login and `allow` of its path so far, or of an app that has no open rule.
@@ -111,19 +113,21 @@ impl Domain {
     ) -> Result<(), Mistake> {
         let all = rules(draft);
         let serving = self.serving(&all);
-        let is_guarded = |rule: &Value| GUARDS.iter().any(|key| !rule[key].is_null());
-        let served = || all.iter().filter(|it| it["redirectTo"].is_null());
-        let model = serving.or_else(|| served().next().filter(|_| served().all(is_guarded)));
-        let mut new = json!({});
-        for (model, key) in model.into_iter().flat_map(|it| GUARDS.map(|key| (it, key))) {
-            set(&mut new, key, model[key].clone());
+        let is_guarded = |rule: &Rule| rule.login.is_given() || rule.allow.is_given();
+        let served = || all.iter().filter(|rule| !rule.redirect_to.is_given());
+        let mut new = Rule::default();
+        if let Some(model) =
+            serving.or_else(|| served().next().filter(|_| served().all(is_guarded)))
+        {
+            new.login.set_if_some(model.login.given().cloned());
+            new.allow.set_if_some(model.allow.given().cloned());
         }
         self.add_from(new, draft, settings, option)
     }
 
     fn add_from(
         &self,
-        new: Value,
+        new: Rule,
         draft: &mut Draft,
         settings: &RuleSettings,
         option: &str,
@@ -133,19 +137,18 @@ impl Domain {
         let mut rule = known.map_or(new, |at| all[at].clone());
         if known.is_none() || self.port.is_some() {
             let index = self.choose_port(draft, &all, option)?;
-            let name =
-                tcp_ports(draft).get(index).and_then(|it| it.1["name"].as_str().map(str::to_owned));
-            set(&mut rule, "portIndex", json!((name.is_none() && index > 0).then_some(index)));
-            set(&mut rule, "portName", json!(name));
+            let name = tcp_ports(draft).get(index).and_then(|it| it.1.name.given().cloned());
+            rule.port_index.set_or_unset((name.is_none() && index > 0).then_some(index));
+            rule.port_name.set_or_unset(name);
         }
-        rule["domains"] = json!([self.name]);
-        set(&mut rule, "paths", json!((!self.path.is_empty()).then_some([&self.path])));
+        rule.domains.set([self.name.clone()]);
+        rule.paths.set_or_unset((!self.path.is_empty()).then(|| [self.path.clone()]));
         settings.set_in(&mut rule);
-        settings.set_privacy(&rule, draft, option)?;
+        settings.set_privacy(&rule, draft, option);
         all = all.into_iter().flat_map(|it| self.cut_out_of(it)).collect();
         let at = known.unwrap_or(all.len());
         all.insert(at, rule);
-        draft.set("routes", all, option.strip_suffix(&format!(" {self}")).unwrap_or(option));
+        draft.edit(option.strip_suffix(&format!(" {self}")).unwrap_or(option)).routes.set(all);
         draft.name(format!("/routes({at})"), option);
         Ok(())
     }
@@ -158,12 +161,12 @@ impl Domain {
         let before = rules(draft);
         let mut after = Vec::from_iter(before.iter().flat_map(|it| self.cut_out_of(it.clone())));
         if after == before && self.path.is_empty() {
-            after = before.iter().filter_map(|it| without(it, "domains", &self.name)).collect();
+            after = before.iter().filter_map(|it| self.without_name(it)).collect();
         }
         if after == before {
             return Err(Mistake::absent(option));
         }
-        draft.set("routes", after, option);
+        draft.edit(option).routes.set(after);
         Ok(())
     }
 
@@ -177,16 +180,15 @@ impl Domain {
         let Some(heir) = self.serving(&rules).filter(|rule| !self.is_in(rule)) else {
             return Ok(());
         };
-        let parent = old_rules
-            .iter()
-            .find(|rule| rule["domains"] == heir["domains"] && rule["paths"] == heir["paths"]);
-        let is_lost = |key: &str| {
-            let is_set = old[key].is_object() || !old[key][0].is_null();
-            is_set && old[key] != heir[key] && parent.is_none_or(|parent| parent[key] != old[key])
-        };
+        let parent =
+            old_rules.iter().find(|rule| rule.domains == heir.domains && rule.paths == heir.paths);
+        let mut others = [heir].into_iter().chain(parent);
+        let loses_login =
+            old.login.is_given() && others.clone().all(|other| other.login != old.login);
+        let loses_allow = !old.allow.is_empty() && others.all(|other| other.allow != old.allow);
         let has_same_port =
             position_of(old, &tcp_ports(before)) == position_of(heir, &tcp_ports(after));
-        if has_same_port && GUARDS.into_iter().any(is_lost) {
+        if has_same_port && (loses_login || loses_allow) {
             let what = format!(
                 "--domain-rm {self}: {} would serve this path without its protection",
                 self.name
@@ -199,45 +201,59 @@ impl Domain {
     }
 
     /// The rule that gets the requests for this name and path.
-    fn serving<'a>(&self, all: &'a [Value]) -> Option<&'a Value> {
-        let is_above = |path: &Value| self.path.starts_with(text(path));
-        let depth = |rule: &Value| match rule["paths"][0].is_null() {
+    fn serving<'a>(&self, all: &'a [Rule]) -> Option<&'a Rule> {
+        let depth = |rule: &Rule| match rule.paths.is_empty() {
             true => Some(0),
-            false => items(&rule["paths"]).filter(|it| is_above(it)).map(|it| text(it).len()).max(),
+            false => {
+                rule.paths.iter().filter(|path| self.path.starts_with(*path)).map(String::len).max()
+            }
         };
-        let has_name =
-            |rule: &Value| items(&rule["domains"]).any(|it| is_same("domains", it, &self.name));
+        let has_name = |rule: &Rule| rule.domains.iter().any(|name| self.has_name(name));
         all.iter().filter(|it| has_name(it) && depth(it).is_some()).max_by_key(|it| depth(it))
     }
 
-    fn is_in(&self, rule: &Value) -> bool {
-        let has = |key: &str, wanted: &str| items(&rule[key]).any(|it| is_same(key, it, wanted));
-        has("domains", &self.name)
-            && (has("paths", &self.path) || self.path.is_empty() && rule["paths"][0].is_null())
+    fn has_name(&self, name: &str) -> bool {
+        name.eq_ignore_ascii_case(&self.name)
+    }
+
+    fn has_path(&self, path: &str) -> bool {
+        path.trim_end_matches('/') == self.path
+    }
+
+    fn is_in(&self, rule: &Rule) -> bool {
+        let has_path = rule.paths.iter().any(|path| self.has_path(path));
+        rule.domains.iter().any(|name| self.has_name(name))
+            && (has_path || self.path.is_empty() && rule.paths.is_empty())
+    }
+
+    /// `None` if the rule has no other name.
+    fn without_name(&self, rule: &Rule) -> Option<Rule> {
+        let mut rest = rule.clone();
+        rest.domains.retain(|name| !self.has_name(name));
+        (!rest.domains.is_empty()).then_some(rest)
     }
 
     /// What is left of a rule, which may have several names and paths.
-    fn cut_out_of(&self, mut rule: Value) -> Vec<Value> {
+    fn cut_out_of(&self, mut rule: Rule) -> Vec<Rule> {
         if !self.is_in(&rule) {
             return vec![rule];
         }
-        let other_names = without(&rule, "domains", &self.name);
-        rule["domains"] = json!([self.name]);
-        other_names.into_iter().chain(without(&rule, "paths", &self.path)).collect()
+        let other_names = self.without_name(&rule);
+        rule.domains.set([self.name.clone()]);
+        rule.paths.retain(|path| !self.has_path(path));
+        other_names.into_iter().chain((!rule.paths.is_empty()).then_some(rule)).collect()
     }
 
     /// The position among the app's TCP ports. Adds the port if necessary.
     fn choose_port(
         &self,
         draft: &mut Draft,
-        rules: &[Value],
+        rules: &[Rule],
         option: &str,
     ) -> Result<usize, Mistake> {
         let ports = tcp_ports(draft);
         let found = match self.port {
-            Some(number) => {
-                ports.iter().position(|it| number_of(draft, &it.1) == Some(number.into()))
-            }
+            Some(number) => ports.iter().position(|it| number_of(draft, &it.1) == Some(number)),
             None if ports.len() > 1 => Some(common_port(draft, rules).ok_or_else(|| {
                 Mistake::new(format!(
                     "{option}: the app has several ports, so name one as in {self}:PORT"
@@ -246,10 +262,8 @@ impl Domain {
             None => ports.first().map(|_| 0),
         };
         match (found, draft.has_host_network()) {
-            (Some(index), false) if ports[index].1["hostPort"].is_null() => {
-                open_to_gateways(
-                    &mut draft.edit("container", option)["portMappings"][ports[index].0],
-                );
+            (Some(index), false) if !ports[index].1.host_port.is_given() => {
+                open_to_gateways(port_to_edit(draft, ports[index].0, option));
             }
             (Some(_), _) => {}
             (None, true) => self.add_definition(draft, option)?,
@@ -260,10 +274,7 @@ impl Domain {
 
     fn add_definition(&self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
         // Fixed ports would turn the service ports that Marathon has chosen into host ports.
-        if self.port.is_some()
-            && !draft.get("portDefinitions")[0].is_null()
-            && *draft.get("requirePorts") != true
-        {
+        if self.port.is_some() && !draft.port_definitions.is_empty() && !*draft.require_ports {
             return Err(Mistake::new(format!(
                 "{option}: the app listens on $PORT0, so name no port"
             )));
@@ -272,15 +283,20 @@ impl Domain {
     }
 
     fn add_mapping(&self, draft: &mut Draft, option: &str) {
-        let of_variable = text(&draft.get("env")["PORT"]).parse().ok();
+        let variable = draft.env.get("PORT");
+        let of_variable = variable.and_then(|value| value.text()?.parse().ok());
         let port = self.port.or(of_variable).unwrap_or(DEFAULT_PORT);
-        if self.port.is_none() && draft.get("env")["PORT"].is_null() {
-            draft.edit("env", option)["PORT"] = port.to_string().into();
+        if self.port.is_none() && variable.is_none() {
+            draft.edit(option).env.insert("PORT".to_owned(), Variable::Text(port.to_string()));
         }
-        let mut mapping =
-            json!({"containerPort": port, "protocol": "tcp", "name": format!("http{port}")});
+        let mut mapping = Port {
+            container_port: port.into(),
+            protocol: "tcp".into(),
+            name: format!("http{port}").into(),
+            ..Port::default()
+        };
         open_to_gateways(&mut mapping);
-        let index = push(&mut draft.edit("container", option)["portMappings"], mapping);
+        let index = push(&mut draft.edit(option).container.port_mappings, mapping);
         draft.name(format!("/container/portMappings({index})"), option);
     }
 }
@@ -302,7 +318,8 @@ impl RuleSettings {
         // A route of the user's own may lead to the app's only port.
         let is_only_of_port = *self == Self { opens_port: self.opens_port, ..Self::default() };
         if all.is_empty() && is_only_of_port && tcp_ports(draft).len() == 1 {
-            return self.set_privacy(&json!({}), draft, option);
+            self.set_privacy(&Rule::default(), draft, option);
+            return Ok(());
         }
         if all.is_empty() {
             return Err(Mistake::new("the app has no domain".to_owned())
@@ -310,77 +327,56 @@ impl RuleSettings {
         }
         for rule in &mut all {
             self.set_in(rule);
-            self.set_privacy(rule, draft, option)?;
+            self.set_privacy(rule, draft, option);
         }
-        draft.set("routes", all, option);
+        draft.edit(option).routes.set(all);
         Ok(())
     }
 
     /// Marathon leaves a protected port open only if its label says that it isn't private.
-    fn set_privacy(&self, rule: &Value, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
-        let Some(is_open) = self.opens_port else { return Ok(()) };
+    fn set_privacy(&self, rule: &Rule, draft: &mut Draft, option: &str) {
         let ports = tcp_ports(draft);
-        let Some((index, port)) = position_of(rule, &ports).map(|at| &ports[at]) else {
-            return Ok(());
-        };
-        if port["protocol"].is_array() {
-            return Err(Mistake::new("--domain-open-port can't change a pod".to_owned())
-                .hint(format!("give its endpoint the label {PRIVATE}, with true or false")));
+        if let Some((is_open, at)) = self.opens_port.zip(position_of(rule, &ports)) {
+            port_to_edit(draft, ports[at].0, option)
+                .labels
+                .put(PRIVATE, Some(&(!is_open).to_string()));
         }
-        let port = match draft.has_host_network() {
-            true => &mut draft.edit("portDefinitions", option)[index],
-            false => &mut draft.edit("container", option)["portMappings"][index],
-        };
-        port["labels"][PRIVATE] = (!is_open).to_string().into();
-        Ok(())
     }
 
-    fn set_in(&self, rule: &mut Value) {
-        let prefix =
-            self.strips_path.map(|is_on| json!(rule["paths"][0].as_str().filter(|_| is_on)));
-        let given = [
-            ("redirectToHttps", self.redirect_to_https.map(Value::from)),
-            ("hsts", self.hsts.map(Value::from)),
-            ("sticky", self.sticky.map(Value::from)),
-            ("http2", self.http2.map(Value::from)),
-            ("stripPrefix", prefix.clone()),
-            ("locationPrefix", prefix),
-            ("allow", self.allow.clone().map(Value::from)),
-            (
-                "maxBodyBytes",
-                self.max_body_mib.map(|it| json!((it * f64::from(1 << 20)).ceil() as u64)),
-            ),
-            ("maxRequestsPerSecond", self.max_requests_per_second.map(Value::from)),
-            ("timeoutSeconds", self.timeout.map(|it| seconds(it).into())),
-        ];
-        for (key, value) in given {
-            value.into_iter().for_each(|value| set(rule, key, value));
+    fn set_in(&self, rule: &mut Rule) {
+        if let Some(is_on) = self.strips_path {
+            let prefix = rule.paths.first().filter(|_| is_on).cloned();
+            rule.strip_prefix.set_or_unset(prefix.clone());
+            rule.location_prefix.set_or_unset(prefix);
         }
+        rule.redirect_to_https.set_if_some(self.redirect_to_https);
+        rule.hsts.set_if_some(self.hsts);
+        rule.sticky.set_if_some(self.sticky);
+        rule.http2.set_if_some(self.http2);
+        rule.allow.set_if_some(self.allow.clone());
+        let bytes = self.max_body_mib.map(|mib| (mib * f64::from(1 << 20)).ceil() as u64);
+        rule.max_body_bytes.set_if_some(bytes);
+        rule.max_requests_per_second.set_if_some(self.max_requests_per_second);
+        rule.timeout_seconds.set_if_some(self.timeout.map(seconds));
         self.site.set_in(rule);
     }
 }
 
 /// The port that each rule leads to.
-pub(crate) fn routed_ports(draft: &Draft) -> Vec<Option<u64>> {
+pub(crate) fn routed_ports(draft: &Draft) -> Vec<Option<u16>> {
     let ports = tcp_ports(draft);
-    let number = |rule: &Value| {
-        let port = &ports.get(position_of(rule, &ports)?)?.1;
-        port["containerPort"].as_u64().or(port["port"].as_u64())
-    };
-    rules(draft).iter().map(number).collect()
+    rules(draft).iter().map(|rule| ports[position_of(rule, &ports)?].1.number()).collect()
 }
 
 /// Whether a rule with a login or `allow` leads to the container's port `number`, and keeps it private.
 pub(crate) fn is_protected(draft: &Draft, number: u16) -> bool {
     let ports = tcp_ports(draft);
     let is_private = |at: usize| {
-        ports[at].1["containerPort"] == number && ports[at].1["labels"][PRIVATE] == "true"
+        let port = &ports[at].1;
+        port.container_port == number.into() && port.labels.of(PRIVATE) == Some("true")
     };
-    let is_guarded = |rule: &&Value| rule["login"].is_object() || !rule["allow"][0].is_null();
-    rules(draft)
-        .iter()
-        .filter(is_guarded)
-        .any(|rule| position_of(rule, &ports).is_some_and(is_private))
+    let mut guarded = rules(draft).into_iter().filter(Rule::is_protected);
+    guarded.any(|rule| position_of(&rule, &ports).is_some_and(is_private))
 }
 
 /// Leaves the container's port `number` only to the gateways, if a rule leads to it. Returns whether it was open.
@@ -391,48 +387,53 @@ pub(crate) fn close_routed_port(draft: &mut Draft, number: u16, option: &str) ->
     {
         let mut mapping = before.clone();
         open_to_gateways(&mut mapping);
-        set(&mut mapping["labels"], PUBLISH, Value::Null);
-        set(&mut mapping["labels"], PUBLISH_MODE, Value::Null);
-        if before["containerPort"] == number && mapping != *before {
-            draft.edit("container", option)["portMappings"][index] = mapping;
+        mapping.labels.put(PUBLISH, None);
+        mapping.labels.put(PUBLISH_MODE, None);
+        if before.container_port == number.into() && mapping != *before {
+            *port_to_edit(draft, *index, option) = mapping;
             was_open = true;
         }
     }
     was_open
 }
 
-fn rules(draft: &Draft) -> Vec<Value> {
-    let shown = || serde_json::from_str(text(&draft.get("labels")[ROUTES])).ok();
-    draft.get("routes").as_array().cloned().or_else(shown).unwrap_or_default()
+fn rules(draft: &Draft) -> Vec<Rule> {
+    draft.extension(&draft.routes, ROUTES)
 }
 
 /// Each with its position among all ports.
-fn tcp_ports(draft: &Draft) -> Vec<(usize, Value)> {
-    let all =
-        items(draft.get("portDefinitions")).chain(items(&draft.get("container")["portMappings"]));
-    let is_tcp = |port: &Value| match port["protocol"].as_array() {
-        // A pod's endpoint.
-        Some(protocols) => protocols.iter().any(|it| it == "tcp"),
-        None => has_protocol(port, "tcp"),
-    };
-    all.cloned().enumerate().filter(|it| is_tcp(&it.1)).collect()
+fn tcp_ports(draft: &Draft) -> Vec<(usize, Port)> {
+    draft.ports().cloned().enumerate().filter(|(_, port)| port.has_protocol("tcp")).collect()
+}
+
+/// The port at this position among all.
+fn port_to_edit<'a>(draft: &'a mut Draft, index: usize, option: &str) -> &'a mut Port {
+    match index.checked_sub(draft.port_definitions.len()) {
+        Some(index) => &mut draft.edit(option).container.port_mappings[index],
+        None => &mut draft.edit(option).port_definitions[index],
+    }
 }
 
 /// The number that the app listens on, if it is fixed.
-fn number_of(draft: &Draft, port: &Value) -> Option<u64> {
-    let required = port["port"].as_u64().filter(|_| *draft.get("requirePorts") == true);
-    port["containerPort"].as_u64().or(port["hostPort"].as_u64()).or(required).filter(|it| *it != 0)
+fn number_of(draft: &Draft, port: &Port) -> Option<u16> {
+    let required = port.port.given().filter(|_| *draft.require_ports);
+    port.container_port
+        .given()
+        .or(port.host_port.given())
+        .or(required)
+        .copied()
+        .filter(|it| *it != 0)
 }
 
-fn position_of(rule: &Value, ports: &[(usize, Value)]) -> Option<usize> {
-    match text(&rule["portName"]) {
-        "" => Some(rule["portIndex"].as_u64().unwrap_or(0) as usize).filter(|it| *it < ports.len()),
-        name => ports.iter().position(|it| it.1["name"] == name),
+fn position_of(rule: &Rule, ports: &[(usize, Port)]) -> Option<usize> {
+    match rule.port_name.as_str() {
+        "" => Some(*rule.port_index).filter(|index| *index < ports.len()),
+        name => ports.iter().position(|(_, port)| *port.name == name),
     }
 }
 
 /// The one port of all `rules`. Without any rule: the first port, if it has no number by which to name it.
-fn common_port(draft: &Draft, rules: &[Value]) -> Option<usize> {
+fn common_port(draft: &Draft, rules: &[Rule]) -> Option<usize> {
     let ports = tcp_ports(draft);
     let mut used = rules.iter().map(|it| position_of(it, &ports));
     match used.next() {
@@ -441,43 +442,20 @@ fn common_port(draft: &Draft, rules: &[Value]) -> Option<usize> {
     }
 }
 
-fn open_to_gateways(mapping: &mut Value) {
-    mapping["hostPort"] = 0.into();
-    mapping["labels"][PRIVATE] = "true".into();
-}
-
-/// A rule without one item of a list. `None` if no other is left.
-fn without(rule: &Value, key: &str, item: &str) -> Option<Value> {
-    let mut rest = rule.clone();
-    let list = rest.get_mut(key)?.as_array_mut()?;
-    list.retain(|it| !is_same(key, it, item));
-    (!list.is_empty()).then_some(rest)
-}
-
-fn is_same(key: &str, item: &Value, wanted: &str) -> bool {
-    match key {
-        "domains" => text(item).eq_ignore_ascii_case(wanted),
-        _ => text(item).trim_end_matches('/') == wanted,
-    }
-}
-
-/// Null removes the key.
-pub(crate) fn set(rule: &mut Value, key: &str, value: Value) {
-    match (rule.as_object_mut(), value) {
-        (Some(fields), Value::Null) => _ = fields.remove(key),
-        (Some(fields), value) => _ = fields.insert(key.to_owned(), value),
-        (None, _) => {}
-    }
+fn open_to_gateways(mapping: &mut Port) {
+    mapping.host_port.set(0_u16);
+    mapping.labels.put(PRIVATE, Some("true"));
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn image(mappings: Value) -> Draft {
-        Draft::of(
-            json!({"networks": [{"mode": "container/bridge"}], "container": {"portMappings": mappings}}),
-        )
+        Draft::of(&json!({"networks": [{"mode": "container/bridge"}], "container": {"portMappings": mappings}}),
+        ).unwrap()
     }
 
     fn add(draft: &mut Draft, text: &str) -> Result<(), Mistake> {
@@ -505,8 +483,8 @@ mod tests {
         let mut draft = image(json!([]));
         ["a.test", "b.test", "a.test:80"].iter().for_each(|it| add(&mut draft, it).unwrap());
         let port = json!({"containerPort": 80, "hostPort": 0, "protocol": "tcp", "name": "http80", "labels": {PRIVATE: "true"}});
-        assert_eq!(draft.get("container")["portMappings"], json!([port]));
-        assert_eq!(draft.get("env")["PORT"], "80");
+        assert_eq!(draft.definition()["container"]["portMappings"], json!([port]));
+        assert_eq!(draft.definition()["env"]["PORT"], "80");
         assert_eq!(routed_ports(&draft), [Some(80), Some(80)]);
     }
 
@@ -524,11 +502,14 @@ mod tests {
     #[test]
     fn removing_one_name_and_path_leaves_the_others_of_its_rule() {
         let rule = |domains: &[&str], paths: &[&str]| json!({"domains": domains, "paths": paths, "hsts": true});
-        let mut draft = Draft::of(json!({"routes": [rule(&["a", "b"], &["/x", "/y"])]}));
+        let mut draft = Draft::of(&json!({"routes": [rule(&["a", "b"], &["/x", "/y"])]})).unwrap();
         domain("a/x").unwrap().remove_from(&mut draft, "").unwrap();
-        assert_eq!(rules(&draft), [rule(&["b"], &["/x", "/y"]), rule(&["a"], &["/y"])]);
+        assert_eq!(
+            json!(rules(&draft)),
+            json!([rule(&["b"], &["/x", "/y"]), rule(&["a"], &["/y"])])
+        );
         domain("b").unwrap().remove_from(&mut draft, "").unwrap();
-        assert_eq!(rules(&draft), [rule(&["a"], &["/y"])]);
+        assert_eq!(json!(rules(&draft)), json!([rule(&["a"], &["/y"])]));
         assert!(domain("a/x").unwrap().remove_from(&mut draft, "").is_err());
     }
 }

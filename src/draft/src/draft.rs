@@ -1,79 +1,87 @@
 //! An app's definition while options change it.
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 
+use meros_api::workload::{App, Docker, Field, Parameter, Volume};
 use meros_proto::docker_options::check_value;
 use meros_proto::labels::GLOBAL;
-use serde_json::{Map, Value, json};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use crate::Mistake;
-use crate::json::{items, text};
 
-/// An app in Marathon's JSON, which of its fields were changed, and by which options.
+/// An app, which of its fields were changed, and by which options. It is read like an [`App`].
 ///
 /// Marathon replaces a field that is sent as a whole, and keeps those that aren't. So only changed fields are
 /// sent, each with all that it had before.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Draft {
-    app: Map<String, Value>,
+    app: App,
     is_stored: bool,
-    changed: BTreeSet<&'static str>,
+    /// Those before the last edit, which `app` still has marked.
+    changed: BTreeSet<String>,
+    last_option: String,
     /// What the user typed for the fields below a path, in the order of setting.
     options: Vec<(String, String)>,
 }
 
+impl Deref for Draft {
+    type Target = App;
+
+    fn deref(&self) -> &App {
+        &self.app
+    }
+}
+
 impl Draft {
     /// Starts from an app as Marathon returns it.
-    pub fn of(app: Value) -> Self {
-        let app = match app {
-            Value::Object(app) => app,
-            _ => Map::new(),
-        };
-        Self { app, is_stored: true, ..Self::default() }
+    ///
+    /// # Errors
+    /// It is no such app.
+    pub fn of(app: &Value) -> Result<Self, Mistake> {
+        let app = App::deserialize(app);
+        let app = app.map_err(|error| Mistake::new(format!("the app can't be read: {error}")))?;
+        Ok(Self { app, is_stored: true, ..Self::default() })
     }
 
-    /// A field's value; null if it has none.
-    pub fn get(&self, field: &str) -> &Value {
-        self.app.get(field).unwrap_or(&Value::Null)
-    }
-
-    /// Sets a field because of `option`.
-    pub fn set(&mut self, field: &'static str, value: impl Into<Value>, option: &str) {
-        *self.edit(field, option) = value.into();
-    }
-
-    /// A field's value to be changed because of `option`.
-    pub fn edit(&mut self, field: &'static str, option: &str) -> &mut Value {
-        self.changed.insert(field);
-        self.name(format!("/{field}"), option);
-        self.app.entry(field).or_insert(Value::Null)
+    /// The app, to be changed because of `option`.
+    pub fn edit(&mut self, option: &str) -> &mut App {
+        self.record_last_edit();
+        option.clone_into(&mut self.last_option);
+        &mut self.app
     }
 
     /// Notes that what is at `path` was typed as `option`.
     pub fn name(&mut self, path: impl Into<String>, option: &str) {
+        self.record_last_edit();
         self.options.push((path.into(), option.to_owned()));
     }
 
-    /// Appends to a field that is a list, unless the item is there already.
-    pub fn append(&mut self, field: &'static str, item: Value, option: &str) {
-        let index = push(self.edit(field, option), item);
-        self.name(format!("/{field}({index})"), option);
-    }
-
-    /// Whether the app has an image.
-    pub fn has_image(&self) -> bool {
-        self.get("container")["docker"]["image"].is_string()
+    fn record_last_edit(&mut self) {
+        for field in self.app.edited_fields() {
+            self.options.push((format!("/{field}"), self.last_option.clone()));
+            self.changed.insert(field);
+        }
+        self.app.forget_edits();
     }
 
     /// The part of `container` that is for images.
     ///
     /// # Errors
     /// The app has no image, so that `option` can't be honoured.
-    pub fn docker(&mut self, option: &str) -> Result<&mut Value, Mistake> {
+    pub fn docker(&mut self, option: &str) -> Result<&mut Docker, Mistake> {
         match self.has_image() {
-            true => Ok(&mut self.edit("container", option)["docker"]),
+            true => Ok(&mut self.edit(option).container.docker),
             false => Err(Mistake::new(format!("{option} needs an image"))),
         }
+    }
+
+    /// Adds a volume, unless the app has it already.
+    pub fn add_volume(&mut self, volume: Volume, option: &str) {
+        let index = push(&mut self.edit(option).container.volumes, volume);
+        self.name(format!("/container/volumes({index})"), option);
     }
 
     /// Sets an option of `docker run` that Marathon has no field for.
@@ -92,14 +100,11 @@ impl Draft {
                 let why = "in a container of type MESOS its value must be one word";
                 return Err(Mistake::new(format!("{option}: {why}")));
             }
-            if !values.iter().any(|it| it == value) {
-                values.push(value.to_owned());
-            }
+            push(&mut values, value.to_owned());
             self.set_label(&label, Some(&values.join(" ")), option);
             return Ok(());
         }
-        let parameter = json!({ "key": key, "value": value });
-        let index = push(&mut self.docker(option)?["parameters"], parameter);
+        let index = push(&mut self.docker(option)?.parameters, Parameter::new(key, value));
         self.name(format!("/container/docker/parameters({index})"), option);
         Ok(())
     }
@@ -109,8 +114,8 @@ impl Draft {
         if let Some((_, values)) = self.option_label(key) {
             return values;
         }
-        let all = items(&self.get("container")["docker"]["parameters"]);
-        all.filter(|it| it["key"] == key).map(|it| text(&it["value"]).to_owned()).collect()
+        let all = self.container.docker.parameters.iter();
+        all.filter(|one| *one.key == key).map(|one| one.value.to_string()).collect()
     }
 
     /// Removes the options `key` whose value `is_meant`; returns whether there was one.
@@ -120,62 +125,61 @@ impl Draft {
         is_meant: impl Fn(&str) -> bool,
         option: &str,
     ) -> bool {
-        if let Some((label, values)) = self.option_label(key) {
-            let (gone, kept): (Vec<_>, Vec<_>) = values.into_iter().partition(|it| is_meant(it));
-            if !gone.is_empty() {
-                self.set_label(
-                    &label,
-                    (!kept.is_empty()).then(|| kept.join(" ")).as_deref(),
-                    option,
-                );
-            }
-            return !gone.is_empty();
+        if !self.parameters(key).iter().any(|value| is_meant(value)) {
+            return false;
         }
-        let goes = |one: &Value| one["key"] == key && is_meant(text(&one["value"]));
-        let all = items(&self.get("container")["docker"]["parameters"]);
-        let kept = Vec::from_iter(all.clone().filter(|one| !goes(one)).cloned());
-        let is_found = kept.len() < all.len();
-        if is_found {
-            self.edit("container", option)["docker"]["parameters"] = kept.into();
+        if let Some((label, mut values)) = self.option_label(key) {
+            values.retain(|value| !is_meant(value));
+            self.set_label(
+                &label,
+                (!values.is_empty()).then(|| values.join(" ")).as_deref(),
+                option,
+            );
+        } else {
+            let all = &mut self.edit(option).container.docker.parameters;
+            all.retain(|one| !(*one.key == key && is_meant(&one.value)));
         }
-        is_found
+        true
     }
 
     /// Marathon drops the parameters of a container of type MESOS, so it has each option in a label. Returns
     /// that label and its values.
     fn option_label(&self, key: &str) -> Option<(String, Vec<String>)> {
-        (self.get("container")["type"] == "MESOS").then(|| {
+        (*self.container.engine == "MESOS").then(|| {
             let label = format!("MEROS_CONTAINER_{}", key.to_ascii_uppercase().replace('-', "_"));
-            let values = text(&self.get("labels")[&label]).split_whitespace().map(str::to_owned);
-            let values = values.collect();
+            let values = self.labels.of(&label).unwrap_or_default().split_whitespace();
+            let values = values.map(str::to_owned).collect();
             (label, values)
         })
     }
 
     /// Sets a label, or removes it.
     pub fn set_label(&mut self, name: &str, value: Option<&str>, option: &str) {
-        let labels = self.edit("labels", option);
-        match (value, labels.as_object_mut()) {
-            (Some(value), _) => labels[name] = value.into(),
-            (None, Some(all)) => drop(all.remove(name)),
-            (None, None) => *labels = json!({}),
-        }
+        let labels = &mut self.edit(option).labels;
+        match value {
+            Some(value) => labels.insert(name.to_owned(), value.to_owned()),
+            None => labels.remove(name),
+        };
     }
 
     /// One of our own fields, such as `rollout`. Marathon shows it as the JSON in `label`.
-    pub fn extension(&self, field: &str, label: &str) -> Map<String, Value> {
-        let shown = || serde_json::from_str(text(&self.get("labels")[label])).ok();
-        self.get(field).as_object().cloned().or_else(shown).unwrap_or_default()
+    pub fn extension<T: Clone + Default + DeserializeOwned>(
+        &self,
+        field: &Field<T>,
+        label: &str,
+    ) -> T {
+        let shown = || serde_json::from_str(self.labels.of(label)?).ok();
+        field.given().cloned().or_else(shown).unwrap_or_default()
     }
 
     /// Whether the app has one instance on each agent.
     pub fn is_global(&self) -> bool {
-        self.get("global").as_bool().unwrap_or(self.get("labels")[GLOBAL] == "true")
+        self.global.given().copied().unwrap_or(self.labels.of(GLOBAL) == Some("true"))
     }
 
     /// Whether the app's instances have numbers.
     pub fn is_ordered(&self) -> bool {
-        self.get("ordered").is_object() || crate::ordered::settings(self.get("labels")).is_some()
+        self.ordered.is_given() || crate::ordered::is_on(&self.labels)
     }
 
     /// Whether its updates replace one instance at a time unless `rollout.parallelism` says otherwise.
@@ -188,26 +192,23 @@ impl Draft {
         !self.is_stored
     }
 
-    /// Whether the app uses the network of its agent.
-    pub fn has_host_network(&self) -> bool {
-        let networks = self.get("networks").as_array();
-        networks.is_none_or(|all| all.is_empty() || all.iter().any(|one| one["mode"] == "host"))
-    }
-
     /// Whether any field was changed.
     pub fn is_changed(&self) -> bool {
-        !self.changed.is_empty()
+        !self.changed.is_empty() || !self.edited_fields().is_empty()
     }
 
     /// The whole definition.
     pub fn definition(&self) -> Value {
-        Value::Object(self.app.clone())
+        json!(self.app)
     }
 
     /// The changed fields.
     pub fn changes(&self) -> Value {
-        let changed = self.changed.iter();
-        changed.map(|field| ((*field).to_owned(), self.get(field).clone())).collect()
+        let (all, changed) = (self.definition(), self.changed.iter().cloned());
+        changed
+            .chain(self.edited_fields())
+            .map(|field| (field.clone(), all[field].clone()))
+            .collect()
     }
 
     /// What the user typed for the field at `path`, an error's.
@@ -216,25 +217,19 @@ impl Draft {
             path.strip_prefix(start)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '(']))
         };
-        let known = self.options.iter().rev().filter(|(start, _)| is_below(start));
+        let last = self.edited_fields().into_iter();
+        let last =
+            Vec::from_iter(last.map(|field| (format!("/{field}"), self.last_option.clone())));
+        let known = self.options.iter().chain(&last).rev().filter(|(start, _)| is_below(start));
         known.max_by_key(|(start, _)| start.len()).map(|(_, option)| option.clone())
     }
 }
 
-/// Whether an app's `container` has a persistent volume.
-pub fn has_persistent_volume(container: &Value) -> bool {
-    items(&container["volumes"]).any(|volume| volume["persistent"].is_object())
-}
-
 /// Appends an item to a list unless it has it; returns its place.
-pub fn push(list: &mut Value, item: Value) -> usize {
-    if !list.is_array() {
-        *list = json!([]);
-    }
-    let Value::Array(items) = list else { return 0 };
-    items.iter().position(|one| *one == item).unwrap_or_else(|| {
-        items.push(item);
-        items.len() - 1
+pub fn push<T: PartialEq>(list: &mut Vec<T>, item: T) -> usize {
+    list.iter().position(|one| *one == item).unwrap_or_else(|| {
+        list.push(item);
+        list.len() - 1
     })
 }
 
@@ -244,17 +239,19 @@ mod tests {
 
     #[test]
     fn only_changed_fields_are_sent_each_as_a_whole() {
-        let mut draft = Draft::of(json!({"id": "/a", "cpus": 1, "constraints": [["x", "UNIQUE"]]}));
+        let mut draft =
+            Draft::of(&json!({"id": "/a", "cpus": 1, "constraints": [["x", "UNIQUE"]]})).unwrap();
         assert!(!draft.is_changed());
-        draft.append("constraints", json!(["y", "UNIQUE"]), "--constraint y:UNIQUE");
-        draft.append("constraints", json!(["y", "UNIQUE"]), "--constraint y:UNIQUE");
+        let added = crate::constraints::constraint("y:UNIQUE").unwrap();
+        added.add_to(&mut draft, "--constraint y:UNIQUE");
+        added.add_to(&mut draft, "--constraint y:UNIQUE");
         assert_eq!(draft.changes(), json!({"constraints": [["x", "UNIQUE"], ["y", "UNIQUE"]]}));
     }
 
     #[test]
     fn a_container_of_type_mesos_has_its_options_in_labels() {
         let container = json!({"type": "MESOS", "docker": {"image": "x"}});
-        let mut draft = Draft::of(json!({"container": container}));
+        let mut draft = Draft::of(&json!({"container": container})).unwrap();
         for value in ["KILL", "CHOWN", "KILL", "SETUID"] {
             draft.add_parameter("cap-add", value, "").expect("one word");
         }
@@ -271,8 +268,10 @@ mod tests {
     #[test]
     fn an_error_s_field_is_named_as_the_user_typed_it() {
         let mut draft = Draft::default();
-        draft.set("cpus", 2, "--cpus");
-        draft.append("constraints", json!(["x", "LIKE", "("]), "--constraint x:LIKE:(");
+        draft.edit("--cpus").cpus.set(2);
+        crate::constraints::constraint("x:LIKE:(")
+            .unwrap()
+            .add_to(&mut draft, "--constraint x:LIKE:(");
         for (path, option) in [
             ("/cpus", Some("--cpus")),
             ("/constraints(0)", Some("--constraint x:LIKE:(")),

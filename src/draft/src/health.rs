@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use meros_api::workload::HealthCheck;
 
 use crate::units::seconds;
 
@@ -18,21 +18,23 @@ pub struct Timing {
 
 impl Timing {
     /// An entry of `healthChecks` that runs the shell command `command`, with Docker's defaults.
-    pub fn command_check(&self, command: &str) -> Value {
+    pub fn command_check(&self, command: &str) -> HealthCheck {
         let time = |time: Option<Duration>, default| {
             time.map(seconds).filter(|it| *it > 0).unwrap_or(default)
         };
         let interval = time(self.interval, 30);
         // Docker first checks after one interval. An earlier check speeds deployments up, and doesn't count.
-        json!({
-            "protocol": "COMMAND",
-            "command": {"value": command},
-            "intervalSeconds": interval,
-            "timeoutSeconds": time(self.timeout, 30),
-            "maxConsecutiveFailures": self.retries.filter(|it| *it > 0).unwrap_or(3),
-            "delaySeconds": time(self.start_interval, 5).min(interval),
-            "gracePeriodSeconds": time(self.start_period, 0).saturating_add(interval),
-        })
+        let mut check = HealthCheck {
+            protocol: "COMMAND".into(),
+            interval_seconds: interval.into(),
+            timeout_seconds: time(self.timeout, 30).into(),
+            max_consecutive_failures: self.retries.filter(|it| *it > 0).map_or(3, u64::from).into(),
+            delay_seconds: time(self.start_interval, 5).min(interval).into(),
+            grace_period_seconds: time(self.start_period, 0).saturating_add(interval).into(),
+            ..HealthCheck::default()
+        };
+        check.command.value.set(command);
+        check
     }
 
     /// The value of the label that asks for the image's check. It keeps the other settings of `before`.

@@ -30,5 +30,5 @@ pub mod updates;
 pub mod variable_files;
 pub mod words;
 
-pub use draft::{Draft, has_persistent_volume, push};
+pub use draft::{Draft, push};
 pub use mistake::Mistake;

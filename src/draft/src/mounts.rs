@@ -1,12 +1,11 @@
 //! `--volume` and `--mount`: directories of the agent, named volumes and memory in an app's containers.
 
+use meros_api::workload::Volume;
 use meros_proto::docker_values::{boolean, fields};
 use meros_proto::{docker_mounts, placeholders};
 use meros_volumes::Reference;
-use serde_json::{Value, json};
 
-use crate::json::{items, text};
-use crate::{Draft, Mistake, named_volumes, push};
+use crate::{Draft, Mistake, named_volumes};
 
 /// Options of `--volume` beside `ro` and `rw`.
 const VOLUME_OPTIONS: &str =
@@ -116,6 +115,12 @@ impl Mount {
         }
     }
 
+    /// # Errors
+    /// `target` is relative.
+    pub fn of_volume(name: &str, target: &str) -> Result<Self, String> {
+        Self::new(format!("VOLUME {target}"), target, plain(false, name, target, false))
+    }
+
     /// Whether a volume of the cluster could stand for it.
     pub fn names_volume(&self) -> bool {
         self.in_cluster().is_some()
@@ -163,10 +168,10 @@ impl Mount {
             .in_cluster()
             .filter(|it| has_volumes && !draft.is_global() && !is_dockers(&it.0.name));
         // Only a definition's file can say so, and another path or mode must not change the volume.
-        let is_shared =
-            items(&draft.get("container")["volumes"]).map(|it| &it["external"]).any(|it| {
-                it["shared"] == true && named.as_ref().is_some_and(|own| it["name"] == own.0.name)
-            });
+        let is_shared = draft.container.volumes.iter().any(|volume| {
+            *volume.external.shared
+                && named.as_ref().is_some_and(|own| *volume.external.name == own.0.name)
+        });
         remove(draft, target, option);
         if let Some((volume, is_read_only)) = named {
             named_volumes::add(draft, &volume, target, (is_read_only, is_shared), option);
@@ -190,10 +195,7 @@ pub fn add_directory(
     is_read_only: bool,
     option: &str,
 ) {
-    let mode = if is_read_only { "RO" } else { "RW" };
-    let volume = json!({"containerPath": target, "hostPath": path, "mode": mode});
-    let index = push(&mut draft.edit("container", option)["volumes"], volume);
-    draft.name(format!("/container/volumes({index})"), option);
+    draft.add_volume(Volume { host_path: path.into(), ..Volume::at(target, is_read_only) }, option);
 }
 
 /// The value of the option `tmpfs`.
@@ -208,10 +210,10 @@ pub fn tmpfs(target: &str, is_read_only: bool, size: Option<&str>, mode: Option<
 
 /// Takes the mount at `target` away; returns whether there was one.
 pub fn remove(draft: &mut Draft, target: &str, option: &str) -> bool {
-    let is_there = |volume: &Value| text(&volume["containerPath"]) == target;
-    let mut is_removed = items(&draft.get("container")["volumes"]).any(is_there);
-    if is_removed && let Value::Array(all) = &mut draft.edit("container", option)["volumes"] {
-        all.retain(|volume| !is_there(volume));
+    let is_there = |volume: &Volume| *volume.container_path == target;
+    let mut is_removed = draft.container.volumes.iter().any(is_there);
+    if is_removed {
+        draft.edit(option).container.volumes.retain(|volume| !is_there(volume));
     }
     for key in ["volume", "tmpfs", "mount"] {
         let is_meant = |value: &str| match key {
@@ -259,12 +261,14 @@ fn plain(is_path: bool, source: &str, target: &str, is_read_only: bool) -> Form 
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     const NFS: &str = r#"source=n,dst=/n,volume-opt=type=nfs,"volume-opt=o=addr=files,ro""#;
 
     fn mounted(mounts: &[Result<Mount, String>]) -> Draft {
-        let mut draft = Draft::of(json!({"container": {"docker": {"image": "x"}}}));
+        let mut draft = Draft::of(&json!({"container": {"docker": {"image": "x"}}})).unwrap();
         for mount in mounts {
             mount.as_ref().expect("a mount").add_to(&mut draft, false).expect("it has an image");
         }
@@ -290,7 +294,7 @@ mod tests {
             ]},
             "volumes": [{"containerPath": "/data", "hostPath": "/new", "mode": "RW"}],
         });
-        assert_eq!(*draft.get("container"), wanted);
+        assert_eq!(draft.definition()["container"], wanted);
     }
 
     #[test]
@@ -308,9 +312,9 @@ mod tests {
             (mount("src=new,dst=/n,volume-subpath=a"), false, json!([null, null])),
         ] {
             let (typed, mut draft) = (typed.unwrap(), mounted(&[volume("old:/old")]));
-            draft.set("global", is_global, "");
+            draft.edit("").global.set(is_global);
             typed.add_to(&mut draft, true).unwrap();
-            let found = &draft.get("container")["volumes"][0];
+            let found = &draft.definition()["container"]["volumes"][0];
             assert_eq!(json!([found["mode"], found["external"]["options"]]), expected, "{typed:?}");
         }
     }
@@ -320,7 +324,7 @@ mod tests {
         let mut draft = mounted(&[volume("/data")]);
         volume("/data").unwrap().add_to(&mut draft, true).unwrap();
         let parameters = json!([{"key": "volume", "value": "/data"}]);
-        assert_eq!(draft.get("container")["docker"]["parameters"], parameters);
+        assert_eq!(draft.definition()["container"]["docker"]["parameters"], parameters);
     }
 
     #[test]
@@ -348,6 +352,6 @@ mod tests {
             assert!(remove(&mut draft, target, "") && !remove(&mut draft, target, ""), "{target}");
         }
         let wanted = json!({"docker": {"image": "x", "parameters": []}, "volumes": []});
-        assert_eq!(*draft.get("container"), wanted);
+        assert_eq!(draft.definition()["container"], wanted);
     }
 }

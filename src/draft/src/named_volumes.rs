@@ -1,11 +1,11 @@
 //! Volumes of the cluster in an app's definition, and Docker's own volumes, which earlier releases used instead.
 
+use meros_api::workload;
 use meros_proto::docker_mounts::{Mount, MountKind, Volume};
 use meros_volumes::{DRIVER, Reference};
 use serde_json::{Value, json};
 
-use crate::json::{items, text};
-use crate::{Draft, push};
+use crate::Draft;
 
 /// Mounts a volume of the cluster. In an ordered app each number has its own, unless it `is_shared`.
 pub fn add(
@@ -15,13 +15,12 @@ pub fn add(
     (is_read_only, is_shared): (bool, bool),
     option: &str,
 ) {
-    let options = Value::from_iter(volume.options());
-    let external =
-        json!({"name": volume.name, "provider": DRIVER, "options": options, "shared": is_shared});
-    let mode = if is_read_only { "RO" } else { "RW" };
-    let mount = json!({"containerPath": target, "external": external, "mode": mode});
-    let index = push(&mut draft.edit("container", option)["volumes"], mount);
-    draft.name(format!("/container/volumes({index})"), option);
+    let mut mount = workload::Volume::at(target, is_read_only);
+    mount.external.name.set(&volume.name);
+    mount.external.provider.set(DRIVER);
+    mount.external.options.set(Value::from_iter(volume.options()));
+    mount.external.shared.set(is_shared);
+    draft.add_volume(mount, option);
 }
 
 /// The volume of the cluster that stands for one of Docker with this name, driver and options.
@@ -41,12 +40,6 @@ pub fn reference<'a>(
     Ok(reference)
 }
 
-/// The names of the cluster's volumes among the `volumes` of an app or a job.
-pub fn names(volumes: &Value) -> impl Iterator<Item = &str> {
-    let named = items(volumes).map(|it| &it["external"]).filter(|it| it["provider"] == DRIVER);
-    named.map(|it| text(&it["name"]))
-}
-
 /// The name of Docker's own volume in an option of `docker run`.
 pub fn of_docker(key: &str, value: &str) -> Option<String> {
     match key {
@@ -59,22 +52,14 @@ pub fn of_docker(key: &str, value: &str) -> Option<String> {
 }
 
 /// An app's `volumes` as a job has them.
-pub fn for_job(volumes: &Value) -> Value {
-    let convert = |mut volume: Value| {
-        if let Some(Value::Object(external)) = volume.get_mut("external") {
-            let options = external.get("options").and_then(Value::as_object).into_iter().flatten();
-            let options = options.map(|(key, value)| json!({"key": key, "value": value})).collect();
-            external.insert("options".to_owned(), options);
-            external.remove("shared");
-        }
-        volume
-    };
-    items(volumes).cloned().map(convert).collect()
-}
-
-/// Whether a Marathon with this `/v2/info` has volumes of the cluster. One that doesn't say is taken to: falling back
-/// to Docker's would give an app an empty volume.
-pub fn are_supported(info: &Value) -> bool {
-    let config = &info["marathon_config"];
-    config.is_null() || items(&config["features"]).any(|it| it == "named_volumes")
+pub fn for_job(volumes: &[workload::Volume]) -> Vec<workload::Volume> {
+    let mut all = volumes.to_vec();
+    for external in all.iter_mut().filter_map(|volume| volume.external.given_mut()) {
+        let options = external.options.as_object().into_iter().flatten();
+        let options =
+            Value::from_iter(options.map(|(key, value)| json!({"key": key, "value": value})));
+        external.options.set(options);
+        external.shared.unset();
+    }
+    all
 }

@@ -1,52 +1,46 @@
 //! The container networks of an app or a job.
 
-use serde_json::{Value, json};
+use meros_api::workload::{JobDocker, Network};
+use meros_proto::labels::CLUSTER_NETWORK;
 
 use crate::Draft;
-use crate::json::{items, text};
 
 /// The cluster network that each namespace has.
 pub const DEFAULT: &str = "default";
 
 /// The entry of `networks` for the cluster's [`DEFAULT`]. Its label keeps the app off a Docker daemon's bridge.
-pub fn cluster_default() -> Value {
-    let mut entry = named(DEFAULT);
-    entry["labels"] = json!({ meros_proto::labels::CLUSTER_NETWORK: "true" });
+pub fn cluster_default() -> Network {
+    let mut entry = Network::named(DEFAULT);
+    entry.labels.put(CLUSTER_NETWORK, Some("true"));
     entry
 }
 
-/// An entry of `networks`.
-pub fn named(name: &str) -> Value {
-    json!({ "mode": "container", "name": name })
-}
-
 /// The names among an app's `networks`.
-pub fn names(networks: &Value) -> impl Iterator<Item = &str> {
-    items(networks).filter_map(|it| it["name"].as_str())
+pub fn names(networks: &[Network]) -> impl Iterator<Item = &str> {
+    networks.iter().filter_map(|network| network.name.text())
 }
 
 /// Makes the `networkNames` of port mappings fit the networks. Of several, Marathon wants one for each host port.
 pub fn assign_ports(draft: &mut Draft, option: &str) {
-    let joined = Vec::from_iter(names(draft.get("networks")).map(str::to_owned));
-    let mappings = draft.get("container")["portMappings"].clone();
-    for (index, mapping) in items(&mappings).enumerate() {
-        let before = Vec::from_iter(items(&mapping["networkNames"]).map(text));
-        let mut after = before.clone();
-        after.retain(|name| joined.iter().any(|it| it == name));
-        if joined.len() > 1 && !mapping["hostPort"].is_null() {
-            after = vec![after.first().copied().unwrap_or(&joined[0])];
+    let joined = Vec::from_iter(names(&draft.networks).map(str::to_owned));
+    let mappings = draft.container.port_mappings.clone();
+    for (index, mapping) in mappings.iter().enumerate() {
+        let mut after = mapping.network_names.to_vec();
+        after.retain(|name| joined.contains(name));
+        if joined.len() > 1 && mapping.host_port.is_given() {
+            after = vec![after.first().unwrap_or(&joined[0]).clone()];
         }
-        if after != before {
-            draft.edit("container", option)["portMappings"][index]["networkNames"] = json!(after);
+        if after != *mapping.network_names {
+            draft.edit(option).container.port_mappings[index].network_names.set(after);
         }
     }
 }
 
-/// Names the networks in a job's `task.docker`. A single one has a field of its own.
-pub fn set_of_job(docker: &mut Value, names: &[String]) {
+/// Names the networks of a job. A single one has a field of its own.
+pub fn set_of_job(docker: &mut JobDocker, names: &[String]) {
     match names {
         [] => {}
-        [only] => docker["network"] = json!(only),
-        all => docker["networks"] = json!(all),
+        [only] => docker.network.set(only),
+        all => docker.networks.set(all),
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use meros_api::workload::Labels;
 use meros_proto::labels::ORDERED;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use crate::json::text;
 use crate::units::seconds;
 use crate::{Draft, Mistake};
 
@@ -30,7 +30,7 @@ impl Order<'_> {
     /// # Errors
     /// A time limit without a hook.
     pub fn apply(self, draft: &mut Draft, option: &str) -> Result<(), Mistake> {
-        let mut all = draft.extension("ordered", ORDERED);
+        let mut all = draft.extension(&draft.ordered, ORDERED);
         let mut hook = all.remove("beforeStop").and_then(|it| it.as_object().cloned());
         if let Some(args) = self.before_stop {
             hook = (!args.is_empty()).then(|| hook.unwrap_or_default());
@@ -53,7 +53,7 @@ impl Order<'_> {
             ("beforeStop", hook.map(Value::from)),
         ];
         all.extend(given.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
-        draft.set("ordered", all, option);
+        draft.edit(option).ordered.set(all);
         Ok(())
     }
 }
@@ -63,11 +63,8 @@ pub fn in_shell(line: &str) -> Vec<String> {
     ["/bin/sh", "-c", line].into_iter().filter(|_| !line.is_empty()).map(str::to_owned).collect()
 }
 
-/// The settings in an app's `labels`, as Marathon shows them. `None`: it isn't ordered.
-pub fn settings(labels: &Value) -> Option<Map<String, Value>> {
-    match serde_json::from_str(text(&labels[ORDERED])).ok()? {
-        Value::Object(all) => Some(all),
-        Value::Bool(true) => Some(Map::new()),
-        _ => None,
-    }
+/// Whether a stored app with these labels is ordered.
+pub fn is_on(labels: &Labels) -> bool {
+    let settings = labels.get(ORDERED).and_then(|json| serde_json::from_str(json).ok());
+    matches!(settings, Some(Value::Object(_) | Value::Bool(true)))
 }

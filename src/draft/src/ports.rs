@@ -3,11 +3,10 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
+use meros_api::workload::Port;
 use meros_services::labels::{PRIVATE, PUBLISH, PUBLISH_LOCAL, PUBLISH_MODE};
-use serde_json::{Value, json};
 
 use crate::domains::{close_routed_port, is_protected, routed_ports};
-use crate::json::{items, text};
 use crate::{Draft, Mistake, push};
 
 /// The ports that agents offer to frameworks by default, and therefore don't publish.
@@ -19,11 +18,11 @@ const RANGE_MAX: usize = 1_024;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Published {
     text: String,
-    ports: Vec<Port>,
+    ports: Vec<PortWish>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Port {
+struct PortWish {
     /// The port that the app listens on; 0: the one that it is given.
     target: u16,
     /// The published port; `None`: any free one of the instance's agent.
@@ -54,7 +53,7 @@ pub fn published(text: &str) -> Result<Published, String> {
     Ok(Published { text: text.to_owned(), ports })
 }
 
-fn short(text: &str) -> Result<Vec<Port>, String> {
+fn short(text: &str) -> Result<Vec<PortWish>, String> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = protocol_of(protocol)?;
     let (ports, mode) = match ports.strip_prefix("127.0.0.1:") {
@@ -73,7 +72,7 @@ fn short(text: &str) -> Result<Vec<Port>, String> {
     pair(host.filter(|host| !host.is_empty()), target, protocol, mode)
 }
 
-fn long(text: &str) -> Result<Vec<Port>, String> {
+fn long(text: &str) -> Result<Vec<PortWish>, String> {
     let (mut host, mut target, mut protocol, mut mode) = (None, None, "tcp", None);
     for part in text.split(',') {
         match part.split_once('=') {
@@ -109,7 +108,7 @@ fn pair(
     target: &str,
     protocol: &'static str,
     mode: Option<Mode>,
-) -> Result<Vec<Port>, String> {
+) -> Result<Vec<PortWish>, String> {
     let targets = range(target)?;
     if targets.len() > RANGE_MAX {
         return Err(format!("a range can have at most {RANGE_MAX} ports"));
@@ -122,7 +121,8 @@ fn pair(
         return Err("mode=local needs a published port".to_owned());
     }
     let mut hosts = hosts.into_iter().flatten();
-    let port = |target| Port { target, host: hosts.next().filter(|it| *it != 0), protocol, mode };
+    let port =
+        |target| PortWish { target, host: hosts.next().filter(|it| *it != 0), protocol, mode };
     Ok(targets.map(port).collect())
 }
 
@@ -140,6 +140,12 @@ fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
 }
 
 impl Published {
+    /// At any free port of each instance's agent.
+    pub fn on_own_agent(target: u16) -> Self {
+        let port = PortWish { target, host: None, protocol: "tcp", mode: Some(Mode::Host) };
+        Self { text: target.to_string(), ports: vec![port] }
+    }
+
     /// Adds the ports to an app.
     ///
     /// # Errors
@@ -177,7 +183,7 @@ impl Published {
     /// One isn't published.
     pub fn remove_from(&self, draft: &mut Draft) -> Result<(), Mistake> {
         let names_protocol = self.text.contains('/') || self.text.contains("protocol=");
-        let protocol = |port: &Port| names_protocol.then_some(port.protocol);
+        let protocol = |port: &PortWish| names_protocol.then_some(port.protocol);
         let routed = routed_ports(draft);
         let option = format!("--publish-rm {self}");
         for port in &self.ports {
@@ -208,57 +214,56 @@ impl Published {
 }
 
 /// The ports on which all agents answer for a port mapping.
-pub fn ingress_ports(mapping: &Value) -> impl Iterator<Item = &str> {
+pub fn ingress_ports(mapping: &Port) -> impl Iterator<Item = &str> {
     listed(mapping, PUBLISH)
 }
 
 /// The same for their 127.0.0.1.
-pub fn local_ports(mapping: &Value) -> impl Iterator<Item = &str> {
+pub fn local_ports(mapping: &Port) -> impl Iterator<Item = &str> {
     listed(mapping, PUBLISH_LOCAL)
 }
 
-fn listed<'a>(mapping: &'a Value, label: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    text(&mapping["labels"][label]).split(',').map(str::trim).filter(|port| !port.is_empty())
+fn listed<'a>(mapping: &'a Port, label: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let list = mapping.labels.of(label).unwrap_or_default();
+    list.split(',').map(str::trim).filter(|port| !port.is_empty())
 }
 
-pub(crate) fn has_protocol(mapping: &Value, protocol: &str) -> bool {
-    mapping["protocol"].as_str().unwrap_or("tcp").split(',').any(|one| one == protocol)
-}
-
-impl Port {
+impl PortWish {
     /// Maps a port of the agent to one of the container, and gives it a virtual address.
     fn add_mapping(self, draft: &mut Draft, option: &str) -> Result<(), String> {
         let Self { target, host, protocol, mode } = self;
         let (fixed, ingress) = if mode == Some(Mode::Host) { (host, None) } else { (None, host) };
         if let Some(port) = ingress {
-            self.check_ingress(port, &draft.get("container")["portMappings"])?;
+            self.check_ingress(port, &draft.container.port_mappings)?;
         }
-        let address = format!("{}:{target}", text(draft.get("id")));
-        let mappings = &mut draft.edit("container", option)["portMappings"];
-        let serves = |one: &Value| match fixed {
-            Some(port) => one["hostPort"] == port,
-            None => has_protocol(one, protocol) && (ingress.is_none() || one["hostPort"] == 0),
+        let address = format!("{}:{target}", draft.id);
+        let mappings = &mut draft.edit(option).container.port_mappings;
+        let serves = |one: &Port| match fixed {
+            Some(port) => *one.host_port == port,
+            None => one.has_protocol(protocol) && (ingress.is_none() || one.host_port == 0.into()),
         };
-        let known = items(mappings).position(|one| one["containerPort"] == target && serves(one));
-        let new = json!({ "containerPort": target, "hostPort": fixed.unwrap_or(0), "protocol": protocol });
+        let known = mappings.iter().position(|one| *one.container_port == target && serves(one));
+        let new = Port {
+            container_port: target.into(),
+            host_port: fixed.unwrap_or(0).into(),
+            protocol: protocol.into(),
+            ..Port::default()
+        };
         let index = known.unwrap_or_else(|| push(mappings, new));
         let mapping = &mut mappings[index];
-        if !has_protocol(mapping, protocol) {
+        if !mapping.has_protocol(protocol) {
             // One host port can't be taken twice, but serves both protocols.
-            mapping["protocol"] = "udp,tcp".into();
+            mapping.protocol.set("udp,tcp");
         }
-        if target != 0 && mapping["labels"]["VIP_0"].is_null() {
-            mapping["labels"]["VIP_0"] = address.into();
+        if target != 0 {
+            mapping.labels.entry("VIP_0".to_owned()).or_insert(address);
         }
-        // A port is private as long as nothing asks for a public one.
+        // A port is private as long as nothing asks for a public one. With `false`, the user has asked for an open one.
         let is_private = mode == Some(Mode::Private);
         if is_private && known.is_none() {
-            mapping["labels"][PRIVATE] = "true".into();
-        } else if let Some(labels) =
-            mapping.get_mut("labels").and_then(Value::as_object_mut).filter(|_| !is_private)
-        {
-            // With `false`, the user has asked for an open port.
-            labels.retain(|key, value| key != PRIVATE || value == "false");
+            mapping.labels.put(PRIVATE, Some("true"));
+        } else if !is_private && mapping.labels.of(PRIVATE) != Some("false") {
+            mapping.labels.put(PRIVATE, None);
         }
         if let Some(port) = ingress.map(|port| port.to_string()) {
             let label = if is_private { PUBLISH_LOCAL } else { PUBLISH };
@@ -267,27 +272,23 @@ impl Port {
             if !is_private {
                 self.set_mode(mapping, all != port)?;
             }
-            mapping["labels"][label] = all.into();
+            mapping.labels.put(label, Some(&all));
         }
         draft.name(format!("/container/portMappings({index})"), option);
         Ok(())
     }
 
     /// All published ports of a mapping have one mode.
-    fn set_mode(self, mapping: &mut Value, has_others: bool) -> Result<(), String> {
-        let is_local = self.mode == Some(Mode::Local);
-        if has_others && is_local != (mapping["labels"][PUBLISH_MODE] == "local") {
+    fn set_mode(self, mapping: &mut Port, has_others: bool) -> Result<(), String> {
+        let mode = (self.mode == Some(Mode::Local)).then_some("local");
+        if has_others && mode != mapping.labels.of(PUBLISH_MODE).filter(|it| *it == "local") {
             return Err(format!("port {} is already published with another mode", self.target));
         }
-        if is_local {
-            mapping["labels"][PUBLISH_MODE] = "local".into();
-        } else if let Some(Value::Object(labels)) = mapping.get_mut("labels") {
-            labels.remove(PUBLISH_MODE);
-        }
+        mapping.labels.put(PUBLISH_MODE, mode);
         Ok(())
     }
 
-    fn check_ingress(self, port: u16, mappings: &Value) -> Result<(), String> {
+    fn check_ingress(self, port: u16, mappings: &[Port]) -> Result<(), String> {
         if OFFERED.contains(&port) {
             return Err(format!(
                 "agents keep the ports {} to {} for tasks: choose another one, or use mode=host",
@@ -295,13 +296,13 @@ impl Port {
                 OFFERED.end()
             ));
         }
-        let takes_it = |one: &&Value| {
-            one["containerPort"] != self.target
-                && has_protocol(one, self.protocol)
+        let takes_it = |one: &&Port| {
+            *one.container_port != self.target
+                && one.has_protocol(self.protocol)
                 && ingress_ports(one).chain(local_ports(one)).any(|other| other.parse() == Ok(port))
         };
-        match items(mappings).find(takes_it) {
-            Some(other) => Err(format!("{port} already leads to port {}", other["containerPort"])),
+        match mappings.iter().find(takes_it) {
+            Some(other) => Err(format!("{port} already leads to port {}", other.container_port)),
             None => Ok(()),
         }
     }
@@ -327,34 +328,34 @@ impl Port {
             .hint(format!("name only the port that it listens on: --publish {target}")));
         }
         let port = host.unwrap_or(target);
-        let definitions = draft.get("portDefinitions").as_array();
-        let is_fixed = definitions.into_iter().flatten().any(|one| one["port"] != 0);
-        let is_any = definitions.into_iter().flatten().any(|one| one["port"] == 0);
-        if (is_fixed && port == 0) || (is_any && port != 0) {
+        if draft.port_definitions.iter().any(|one| (*one.port == 0) != (port == 0)) {
             return Err(Mistake::new(format!(
                 "{option}: an app in its agent's network has either fixed ports or any (0)"
             )));
         }
         if port != 0 {
-            draft.set("requirePorts", true, option);
+            draft.edit(option).require_ports.set(true);
         }
-        draft.append("portDefinitions", json!({ "port": port, "protocol": protocol }), option);
+        let definition = Port { port: port.into(), protocol: protocol.into(), ..Port::default() };
+        let index = push(&mut draft.edit(option).port_definitions, definition);
+        draft.name(format!("/portDefinitions({index})"), option);
         Ok(())
     }
 }
 
 /// Gives each port mapping a virtual address, or takes it away. Then the app's name leads to its instances.
 pub fn set_virtual_addresses(draft: &mut Draft, has_addresses: bool, option: &str) {
-    let id = text(draft.get("id")).to_owned();
+    let id = draft.id.to_string();
     if draft.has_host_network() {
         return;
     }
-    let mappings = draft.edit("container", option)["portMappings"].as_array_mut();
-    for mapping in mappings.into_iter().flatten().filter(|it| it["containerPort"] != 0) {
-        if has_addresses && mapping["labels"]["VIP_0"].is_null() {
-            mapping["labels"]["VIP_0"] = format!("{id}:{}", mapping["containerPort"]).into();
-        } else if let Some(Value::Object(labels)) = mapping.get_mut("labels") {
-            labels.retain(|name, _| has_addresses || !name.starts_with("VIP_"));
+    let mappings = draft.edit(option).container.port_mappings.given_mut().into_iter().flatten();
+    for mapping in mappings.filter(|one| *one.container_port != 0) {
+        if has_addresses {
+            let address = format!("{id}:{}", mapping.container_port);
+            mapping.labels.entry("VIP_0".to_owned()).or_insert(address);
+        } else if let Some(labels) = mapping.labels.given_mut() {
+            labels.retain(|name, _| !name.starts_with("VIP_"));
         }
     }
 }
@@ -362,22 +363,24 @@ pub fn set_virtual_addresses(draft: &mut Draft, has_addresses: bool, option: &st
 /// Takes a published port away: the one that the app listens on, for one protocol or for all.
 fn unpublish(draft: &mut Draft, target: u16, protocol: Option<&str>) -> Result<(), Mistake> {
     let option = format!("--publish-rm {target}");
-    let (list, key) = match draft.has_host_network() {
-        true => (draft.edit("portDefinitions", &option), "port"),
-        false => (&mut draft.edit("container", &option)["portMappings"], "containerPort"),
+    let app = draft.edit(&option);
+    let list = match app.has_host_network() {
+        true => &mut app.port_definitions,
+        false => &mut app.container.port_mappings,
     };
-    let Value::Array(ports) = list else {
+    let Some(ports) = list.given_mut() else {
         return Err(Mistake::new(format!("{option}: the app publishes no ports")));
     };
-    let is_meant =
-        |port: &Value| port[key] == target && protocol.is_none_or(|it| has_protocol(port, it));
+    let is_meant = |port: &Port| {
+        port.number() == Some(target) && protocol.is_none_or(|it| port.has_protocol(it))
+    };
     if !ports.iter().any(is_meant) {
         return Err(Mistake::new(format!("{option}: the app doesn't publish this port")));
     }
     ports.retain_mut(|port| match protocol {
         _ if !is_meant(port) => true,
-        Some(protocol) if text(&port["protocol"]).contains(',') => {
-            port["protocol"] = if protocol == "tcp" { "udp" } else { "tcp" }.into();
+        Some(protocol) if port.protocol.contains(',') => {
+            port.protocol.set(if protocol == "tcp" { "udp" } else { "tcp" });
             true
         }
         _ => false,
@@ -393,11 +396,13 @@ impl fmt::Display for Published {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn bridge(options: &[&str]) -> Result<Value, String> {
         let mut draft =
-            Draft::of(json!({"id": "/a/b", "networks": [{"mode": "container/bridge"}]}));
+            Draft::of(&json!({"id": "/a/b", "networks": [{"mode": "container/bridge"}]})).unwrap();
         for option in options {
             published(option)?.add_to(&mut draft).map_err(|mistake| mistake.to_string())?;
         }
@@ -510,10 +515,11 @@ mod tests {
 
     #[test]
     fn a_published_port_is_taken_away_by_the_app_s_port() {
-        let mut draft = Draft::of(json!({
+        let mut draft = Draft::of(&json!({
             "networks": [{"mode": "container/bridge"}],
             "container": {"portMappings": [{"containerPort": 80}, {"containerPort": 81}]},
-        }));
+        }))
+        .unwrap();
         unpublish(&mut draft, 80, None).expect("it is published");
         assert_eq!(
             draft.changes(),

@@ -1,7 +1,5 @@
 //! Reservations and limits of CPUs and memory.
 
-use serde_json::Value;
-
 use crate::Draft;
 
 /// CPUs that an instance reserves unless it names any.
@@ -26,9 +24,9 @@ impl Limit {
 
     /// The app's limit of `field`, which is `cpus` or `mem`.
     pub fn read(draft: &Draft, field: &str) -> Self {
-        match &draft.get("resourceLimits")[field] {
-            Value::Null => Self::Default,
-            limit => limit.as_f64().map_or(Self::Unlimited, Self::At),
+        match draft.resource_limits.get(field) {
+            None => Self::Default,
+            Some(limit) => limit.as_f64().map_or(Self::Unlimited, Self::At),
         }
     }
 }
@@ -47,15 +45,17 @@ pub fn set(
     if matches!(limit, Limit::At(most) if most < reservation) {
         return Err("the reservation is greater than the limit".to_owned());
     }
-    draft.set(field, reservation, option);
+    let app = draft.edit(option);
+    let amount = if field == "cpus" { &mut app.cpus } else { &mut app.mem };
+    amount.set(reservation);
     if limit == Limit::read(draft, field) {
         return Ok(());
     }
-    let limits = draft.edit("resourceLimits", option);
+    let limits = &mut draft.edit(option).resource_limits;
     match limit {
-        Limit::At(most) => limits[field] = most.into(),
-        Limit::Unlimited => limits[field] = "unlimited".into(),
-        Limit::Default => drop(limits.as_object_mut().map(|all| all.remove(field))),
-    }
+        Limit::At(most) => limits.insert(field.to_owned(), most.into()),
+        Limit::Unlimited => limits.insert(field.to_owned(), "unlimited".into()),
+        Limit::Default => limits.remove(field),
+    };
     Ok(())
 }

@@ -37,8 +37,8 @@ pub fn set_window(draft: &mut Draft, window: Duration, option: &str) {
 
 /// Makes the pause before each restart `delay`. Marathon's default grows with each failure.
 pub fn set_delay(draft: &mut Draft, delay: Duration, option: &str) {
-    draft.set("backoffSeconds", seconds(delay), option);
-    draft.set("backoffFactor", 1, option);
+    draft.edit(option).backoff_seconds.set(seconds(delay));
+    draft.edit(option).backoff_factor.set(1);
 }
 
 fn set(draft: &mut Draft, label: &str, value: Option<&str>, option: &str) {

@@ -1,10 +1,9 @@
 //! Secrets and configs of the cluster in a definition, and Swarm's notation for them. A definition has only names.
 
+use meros_api::workload::{App, JobTask, Secret, Variable, Volume};
 use meros_proto::docker_values::fields;
 use meros_secrets::{Reference, Store};
-use serde_json::{Value, json};
 
-use crate::json::{items, text};
 use crate::{Draft, push};
 
 /// The folder of secrets in a container with an image.
@@ -77,24 +76,27 @@ impl Attachment {
         let name = self.declare(draft, option);
         match &self.target {
             Target::Variable(variable) => {
-                draft.edit("env", option)[variable] = json!({"secret": name});
+                draft.edit(option).env.insert(variable.clone(), Variable::Secret { secret: name });
             }
-            Target::Pull => {
-                draft.edit("container", option)["docker"]["pullConfig"] = json!({"secret": name});
-            }
+            Target::Pull => draft.edit(option).container.docker.pull_config.secret.set(name),
             Target::File(path) => {
                 let path = full_path(draft, &self.reference.store, path);
-                let container = draft.edit("container", option);
-                if container.is_null() {
-                    container["type"] = "MESOS".into();
+                let container = &mut draft.edit(option).container;
+                if !container.is_given() {
+                    container.engine.set("MESOS");
                 }
-                let volumes = &mut container["volumes"];
-                let old = items(volumes)
-                    .position(|it| it["containerPath"] == path && it["secret"].is_string());
-                let volume = json!({"containerPath": path, "secret": name});
+                let volumes = &mut container.volumes;
+                let old = volumes
+                    .iter()
+                    .position(|it| *it.container_path == path && it.secret.is_given());
+                let volume = Volume {
+                    container_path: path.into(),
+                    secret: name.into(),
+                    ..Volume::default()
+                };
                 match old {
                     Some(index) => volumes[index] = volume,
-                    None => drop(push(volumes, volume)),
+                    None => _ = push(volumes, volume),
                 }
             }
         }
@@ -102,16 +104,15 @@ impl Attachment {
 
     /// Finds or makes its entry in `secrets`, and returns its name.
     fn declare(&self, draft: &mut Draft, option: &str) -> String {
-        let mut entry = json!({"source": self.reference.to_string()});
-        if let Some(key) = &self.key {
-            entry["key"] = key.clone().into();
-        }
+        let mut entry = Secret { source: self.reference.to_string().into(), ..Secret::default() };
+        entry.key.set_if_some(self.key.clone());
         let base = base_name(&self.reference);
         let mut names =
             [base.to_owned()].into_iter().chain((2..u32::MAX).map(|it| format!("{base}-{it}")));
-        let all = draft.edit("secrets", option);
-        let name = names.find(|it| all[it].is_null() || all[it] == entry).unwrap_or_default();
-        all[&name] = entry;
+        let all = &mut draft.edit(option).secrets;
+        let name =
+            names.find(|name| all.get(name).is_none_or(|old| *old == entry)).unwrap_or_default();
+        all.insert(name.clone(), entry);
         name
     }
 }
@@ -119,66 +120,68 @@ impl Attachment {
 /// Removes the variables and files of the secret or config `meant`, which may also be a file's path. Returns whether
 /// there was one.
 pub fn remove(draft: &mut Draft, is_config: bool, meant: &str, option: &str) -> bool {
-    let sources = draft.get("secrets").clone();
+    let sources = draft.secrets.clone();
     let path = full_path(draft, if is_config { &Store::Config } else { &Store::Secret }, meant);
-    let is_meant = |user: &Value| {
-        let reference = text(&sources[text(&user["secret"])]["source"]).parse::<Reference>();
-        reference.is_ok_and(|it| {
+    let is_meant = |name: Option<&str>, has_path: bool| {
+        let reference = name.and_then(|name| sources.get(name)?.source.parse::<Reference>().ok());
+        reference.is_some_and(|it| {
             let is_named = it.path == meant.trim_start_matches('/') || base_name(&it) == meant;
-            (it.store == Store::Config) == is_config && (is_named || user["containerPath"] == path)
+            (it.store == Store::Config) == is_config && (is_named || has_path)
         })
     };
-    let has_file = items(&draft.get("container")["volumes"]).any(is_meant);
-    if has_file && let Value::Array(all) = &mut draft.edit("container", option)["volumes"] {
-        all.retain(|it| !is_meant(it));
+    let is_file = |volume: &Volume| is_meant(volume.secret.text(), *volume.container_path == path);
+    let has_file = draft.container.volumes.iter().any(is_file);
+    if has_file {
+        draft.edit(option).container.volumes.retain(|volume| !is_file(volume));
     }
-    let has_variable = variables(draft.get("env")).any(|it| is_meant(it.1));
-    if has_variable && let Value::Object(all) = draft.edit("env", option) {
-        all.retain(|_, it| !is_meant(it));
+    let has_variable = draft.env.values().any(|value| is_meant(value.secret(), false));
+    if has_variable {
+        draft.edit(option).env.retain(|_, value| !is_meant(value.secret(), false));
     }
-    let has_pull = is_meant(&draft.get("container")["docker"]["pullConfig"]);
-    if has_pull && let Value::Object(docker) = &mut draft.edit("container", option)["docker"] {
-        docker.remove("pullConfig");
+    let has_pull = is_meant(draft.container.docker.pull_config.secret.text(), false);
+    if has_pull {
+        draft.edit(option).container.docker.pull_config.unset();
     }
     has_file || has_variable || has_pull
 }
 
 /// Removes the entries of `secrets` that something used in `before`, and nothing does now.
-pub fn drop_unused(draft: &mut Draft, before: &Value) {
-    let now = draft.definition();
-    for name in uses(before).map(|it| it.0).filter(|name| uses(&now).all(|it| it.0 != *name)) {
-        if let Value::Object(all) = draft.edit("secrets", "--secret-rm") {
-            all.remove(name);
+pub fn drop_unused(draft: &mut Draft, before: &App) {
+    for (name, _) in uses(before) {
+        if uses(draft).all(|(other, _)| other != name) {
+            draft.edit("--secret-rm").secrets.remove(name);
         }
     }
 }
 
-/// Moves the secrets of an app's definition to the `task` of a job, which has the app's variables and volumes.
-pub fn move_to_task(app: &Value, task: &mut Value) {
-    for (name, field, target) in uses(app) {
-        let mut entry = app["secrets"][name].clone();
-        entry[field] = target;
-        push(&mut task["secrets"], entry);
+/// Gives the `task` of a job the variables and the secrets of an app. The task has the app's volumes already.
+pub fn move_to_task(app: &App, task: &mut JobTask) {
+    for (name, target) in uses(app) {
+        let mut entry = app.secrets.get(name).cloned().unwrap_or_default();
+        match target {
+            Target::Variable(name) => entry.env.set(name),
+            Target::File(path) => entry.file.set(path),
+            Target::Pull => entry.pull.set(true),
+        }
+        push(&mut task.secrets, entry);
     }
-    if let Some(Value::Object(all)) = task.get_mut("env") {
-        all.retain(|_, it| !it.is_object());
+    if let Some(all) = app.env.given() {
+        task.env.extend(
+            all.iter().filter_map(|(name, value)| Some((name.clone(), value.text()?.to_owned()))),
+        );
     }
-    if let Some(Value::Array(all)) = task.pointer_mut("/docker/volumes") {
-        all.retain(|it| it["secret"].is_null());
+    if let Some(all) = task.docker.given_mut().and_then(|docker| docker.volumes.given_mut()) {
+        all.retain(|volume| !volume.secret.is_given());
     }
 }
 
-/// Each use in an app: its secret's name, and the field and value that a job has for the target.
-fn uses(app: &Value) -> impl Iterator<Item = (&str, &'static str, Value)> {
-    let container = &app["container"];
-    let env = variables(&app["env"]).map(|(name, it)| (it, "env", json!(name)));
-    let files = items(&container["volumes"]).map(|it| (it, "file", it["containerPath"].clone()));
-    let all = env.chain(files).chain([(&container["docker"]["pullConfig"], "pull", json!(true))]);
-    all.filter_map(|(user, field, target)| Some((user["secret"].as_str()?, field, target)))
-}
-
-fn variables(env: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    env.as_object().into_iter().flatten()
+/// Each use in an app, with its secret's name.
+fn uses(app: &App) -> impl Iterator<Item = (&str, Target)> {
+    let env = app.env.iter().map(|(name, value)| (value.secret(), Target::Variable(name.clone())));
+    let volumes = app.container.volumes.iter();
+    let files = volumes.map(|it| (it.secret.text(), Target::File(it.container_path.to_string())));
+    let pull = (app.container.docker.pull_config.secret.text(), Target::Pull);
+    env.chain(files).chain([pull]).filter_map(|(name, target)| Some((name?, target)))
 }
 
 fn base_name(reference: &Reference) -> &str {
@@ -195,16 +198,18 @@ fn full_path(draft: &Draft, store: &Store, path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn secrets_are_added_replaced_and_removed_as_in_swarm() {
-        let mut draft = Draft::of(json!({"container": {"docker": {"image": "x"}}}));
+        let mut draft = Draft::of(&json!({"container": {"docker": {"image": "x"}}})).unwrap();
         for it in ["db", "src=db,env=PW,key=k", "source=tls,target=key,uid=7,mode=400,signal=HUP"] {
             secret(it).unwrap().add_to(&mut draft, "");
         }
         config("db").unwrap().add_to(&mut draft, "");
-        let (before, mut task) = (draft.definition(), json!({}));
+        let (before, mut task) = (App::clone(&draft), JobTask::default());
         move_to_task(&before, &mut task);
         let wanted = json!([
             {"source": "db", "key": "k", "env": "PW"},
@@ -212,14 +217,14 @@ mod tests {
             {"source": "tls?uid=7&mode=0400&signal=1", "file": "/run/secrets/key"},
             {"source": "config:db", "file": "/db"},
         ]);
-        assert_eq!(task["secrets"], wanted);
+        assert_eq!(json!(task.secrets), wanted);
 
         assert!(remove(&mut draft, false, "db", "") && !remove(&mut draft, false, "db", ""));
         assert!(remove(&mut draft, true, "/db", ""));
         secret("source=new,target=key").unwrap().add_to(&mut draft, "");
         drop_unused(&mut draft, &before);
-        assert_eq!(*draft.get("secrets"), json!({"new": {"source": "new"}}));
+        assert_eq!(draft.definition()["secrets"], json!({"new": {"source": "new"}}));
         let volumes = json!([{"containerPath": "/run/secrets/key", "secret": "new"}]);
-        assert_eq!((&draft.get("container")["volumes"], draft.get("env")), (&volumes, &json!({})));
+        assert_eq!(json!([draft.container.volumes, draft.env]), json!([volumes, {}]));
     }
 }

@@ -1,8 +1,6 @@
 //! The settings of a rule with which a gateway acts in an app's place: its login, redirects, headers and pages.
 
-use serde_json::{Value, json};
-
-use crate::domains::set;
+use meros_api::workload::{Login, Rule};
 
 /// In place of a value, it removes the setting.
 const NONE: &str = "none";
@@ -44,59 +42,60 @@ pub fn header(text: &str) -> Result<Header, String> {
 
 impl SiteSettings {
     /// Writes them into a rule.
-    pub fn set_in(&self, rule: &mut Value) {
+    pub fn set_in(&self, rule: &mut Rule) {
         self.set_login(rule);
-        for (key, value) in [
-            ("redirectTo", &self.redirect),
-            ("maintenancePage", &self.maintenance_page),
-            ("errorPage", &self.error_page),
+        for (field, value) in [
+            (&mut rule.redirect_to, &self.redirect),
+            (&mut rule.maintenance_page, &self.maintenance_page),
+            (&mut rule.error_page, &self.error_page),
         ] {
-            value.iter().for_each(|it| set(rule, key, json!(unless_none(it))));
+            value.iter().for_each(|text| field.set_or_unset(unless_none(text)));
         }
-        for (key, value) in [("compress", self.compress), ("maintenance", self.maintenance)] {
-            value.into_iter().for_each(|is_on| set(rule, key, json!(is_on.then_some(true))));
-        }
-        for (key, changes) in
-            [("requestHeaders", &self.request_headers), ("responseHeaders", &self.response_headers)]
+        for (field, value) in
+            [(&mut rule.compress, self.compress), (&mut rule.maintenance, self.maintenance)]
         {
-            let mut all = rule[key].as_object().cloned().unwrap_or_default();
+            value.into_iter().for_each(|is_on| field.set_or_unset(is_on.then_some(true)));
+        }
+        for (all, changes) in [
+            (&mut rule.request_headers, &self.request_headers),
+            (&mut rule.response_headers, &self.response_headers),
+        ] {
             for (name, value) in changes {
                 all.retain(|known, _| !known.eq_ignore_ascii_case(name));
-                all.extend(value.as_ref().map(|it| (name.clone(), json!(it))));
+                all.put(name, value.as_deref());
             }
-            set(rule, key, json!((!all.is_empty()).then_some(all)));
+            if all.is_empty() {
+                all.unset();
+            }
         }
     }
 
-    fn set_login(&self, rule: &mut Value) {
-        let users = Vec::from_iter(self.login.iter().map(|it| it.trim()));
-        let kinds = [
-            ("users", (!users.is_empty()).then(|| json!((users != [NONE]).then_some(&users)))),
-            ("secret", self.passwords.as_ref().map(|it| json!(unless_none(it)))),
-            ("app", self.login_app.as_ref().map(|it| json!(unless_none(it)))),
-        ];
-        // Several at once stay together, and are refused with the rule.
-        let mut login = json!(rule["login"].as_object().cloned().unwrap_or_default());
-        let names_kind = kinds.iter().any(|it| it.1.is_some());
+    fn set_login(&self, rule: &mut Rule) {
+        let users = Vec::from_iter(self.login.iter().map(|it| it.trim().to_owned()));
+        let mut login = Login::clone(&rule.login);
+        // Several kinds at once stay together, and are refused with the rule.
+        let names_kind = !users.is_empty() || self.passwords.is_some() || self.login_app.is_some();
         if names_kind {
+            let earlier = std::mem::take(&mut login);
+            login.users.set_if_some((!users.is_empty() && users != [NONE]).then_some(users));
+            login.secret.set_if_some(self.passwords.as_deref().and_then(unless_none));
+            login.app.set_if_some(self.login_app.as_deref().and_then(unless_none));
             // Asked at `/`, a login app may well admit everybody.
-            let asks_app = self.login_app.as_deref().and_then(unless_none).is_some();
-            let is_kept = |key: &str| asks_app && ["path", "headers"].contains(&key);
-            login.as_object_mut().into_iter().for_each(|it| it.retain(|key, _| is_kept(key)));
+            if login.app.is_given() {
+                (login.path, login.headers) = (earlier.path, earlier.headers);
+            }
         }
-        let headers = (self.login_headers != [NONE]).then_some(&self.login_headers);
-        let details = [
-            ("path", self.login_path.as_ref().map(|it| json!(it))),
-            ("headers", (!self.login_headers.is_empty()).then(|| json!(headers))),
-        ];
-        for (key, value) in kinds.into_iter().chain(details) {
-            value.into_iter().for_each(|value| set(&mut login, key, value));
+        login.path.set_if_some(self.login_path.clone());
+        if !self.login_headers.is_empty() {
+            login
+                .headers
+                .set_or_unset((self.login_headers != [NONE]).then_some(&*self.login_headers));
         }
         // Marathon keeps the login of a rule without that key, and removes it for null.
-        match login == json!({}) {
-            true if names_kind => rule["login"] = Value::Null,
-            true => {}
-            false => rule["login"] = login,
+        if login != Login::default() {
+            rule.login.set(login);
+        } else if names_kind {
+            rule.login.set_null();
         }
     }
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use meros_api::workload::Strategy;
 use meros_proto::labels::ROLLOUT;
 use meros_proto::spans;
 use serde_json::{Map, Value, json};
 
-use crate::json::{items, text};
-use crate::{Draft, has_persistent_volume};
+use crate::Draft;
+use crate::json::text;
 
 /// How long Swarm watches a new task.
 const MONITOR: Duration = Duration::from_secs(5);
@@ -31,9 +32,8 @@ pub struct Update<'a> {
 
 /// Whether a new instance can't start beside the one that it replaces.
 pub fn runs_alone(draft: &Draft) -> bool {
-    let container = draft.get("container");
-    has_persistent_volume(container)
-        || items(&container["portMappings"]).any(|port| port["hostPort"].as_u64() > Some(0))
+    draft.has_persistent_volume()
+        || draft.container.port_mappings.iter().any(|port| *port.host_port > 0)
 }
 
 impl Update<'_> {
@@ -54,23 +54,22 @@ impl Update<'_> {
     /// The pace is `rollout.parallelism`, not a share in `upgradeStrategy`. A share would change with the
     /// number of replicas, and so scaling would restart all instances.
     pub fn set_updates(&self, draft: &mut Draft, option: &str) {
-        if let Some(share) = self.starts_first.map(u8::from) {
-            let strategy = json!({"minimumHealthCapacity": share, "maximumOverCapacity": share});
-            draft.set("upgradeStrategy", strategy, option);
+        if let Some(share) = self.starts_first.map(u64::from) {
+            draft.edit(option).upgrade_strategy.set(Strategy::new(share, share));
         }
-        let mut rollout = draft.extension("rollout", ROLLOUT);
+        let mut rollout = draft.extension(&draft.rollout, ROLLOUT);
         self.set_pace(&mut rollout, draft.updates_singly());
         match self.failure_action {
             Some("continue") => drop(rollout.remove("onFailure")),
             Some(action) => drop(rollout.insert("onFailure".to_owned(), action.into())),
             None => {}
         }
-        draft.set("rollout", rollout, option);
+        draft.edit(option).rollout.set(rollout);
     }
 
     /// Applies the settings to the rollbacks to this version of the app.
     pub fn set_rollbacks(&self, draft: &mut Draft, option: &str) {
-        let mut rollout = draft.extension("rollout", ROLLOUT);
+        let mut rollout = draft.extension(&draft.rollout, ROLLOUT);
         let before = rollout.get("rollback").and_then(Value::as_object);
         let mut rollback = before.cloned().unwrap_or_default();
         self.set_pace(&mut rollback, draft.updates_singly());
@@ -78,7 +77,7 @@ impl Update<'_> {
             rollback.insert("order".to_owned(), ORDERS[usize::from(starts_first)].into());
         }
         rollout.insert("rollback".to_owned(), rollback.into());
-        draft.set("rollout", rollout, option);
+        draft.edit(option).rollout.set(rollout);
     }
 
     fn set_pace(&self, pace: &mut Map<String, Value>, defaults_to_one: bool) {

@@ -34,10 +34,10 @@ part! {
         dependencies: Vec<String>,
         health_checks: Vec<HealthCheck>,
         upgrade_strategy: Strategy,
-        unreachable_strategy: Value,
         backoff_seconds: Amount,
         backoff_factor: Amount,
         task_kill_grace_period_seconds: Amount,
+        max_launch_delay_seconds: Amount,
         role: String,
 
         /// This field and those up to `routes` are Meros's own. Marathon returns them as JSON in labels.
@@ -46,6 +46,7 @@ part! {
         global: bool,
         ordered: Map<String, Value>,
         placement: Map<String, Value>,
+        priority_class: String,
         rollout: Map<String, Value>,
         routes: Vec<Rule>,
 
@@ -58,7 +59,14 @@ part! {
         tasks_unhealthy: u64,
         tasks_completed: u64,
         tasks_given_up: u64,
+        last_task_failure: TaskFailure,
     }
+}
+
+/// What `/v2/apps/ID` returns.
+#[derive(Debug, Default, Deserialize)]
+pub struct Answer {
+    pub app: App,
 }
 
 /// The value of an environment variable.
@@ -111,13 +119,14 @@ part! {
         timeout_seconds: u64,
         delay_seconds: u64,
         grace_period_seconds: u64,
-        max_consecutive_failures: u32,
+        max_consecutive_failures: u64,
     }
 }
 
 part! {
     Command {
         value: String,
+        shell: bool,
     }
 }
 
@@ -168,9 +177,21 @@ part! {
         host: String,
         slave_id: String,
         ports: Vec<u16>,
+        /// In an ordered app.
+        number: u32,
         version: String,
+        staged_at: String,
         started_at: String,
+        health_pending: bool,
         health_check_results: Vec<HealthResult>,
+    }
+}
+
+part! {
+    TaskFailure {
+        task_id: String,
+        message: String,
+        version: String,
     }
 }
 
@@ -184,6 +205,10 @@ part! {
 impl App {
     pub fn has_image(&self) -> bool {
         self.container.docker.image.is_given()
+    }
+
+    pub fn has_persistent_volume(&self) -> bool {
+        self.container.volumes.iter().any(|volume| volume.persistent.is_given())
     }
 
     /// Whether it uses the network of its agent.
@@ -240,6 +265,6 @@ impl Task {
 
     /// The result of a health check that it fails.
     pub fn failed_check(&self) -> Option<&HealthResult> {
-        self.health_check_results.iter().find(|result| result.alive.get() == Some(&false))
+        self.health_check_results.iter().find(|result| result.alive.given() == Some(&false))
     }
 }

@@ -84,6 +84,13 @@ part! {
     }
 }
 
+impl Container {
+    pub fn of_image(image: &str) -> Self {
+        let docker = Docker { image: image.into(), ..Docker::default() };
+        Self { engine: "DOCKER".into(), docker: docker.into(), ..Self::default() }
+    }
+}
+
 impl Parameter {
     pub fn new(key: &str, value: &str) -> Self {
         Self { key: key.into(), value: value.into(), ..Self::default() }
@@ -108,6 +115,11 @@ impl Volume {
 }
 
 impl Port {
+    /// That of a mapping in its container, or that of a definition.
+    pub fn number(&self) -> Option<u16> {
+        self.container_port.given().or(self.port.given()).copied()
+    }
+
     pub fn has_protocol(&self, protocol: &str) -> bool {
         self.protocol.text().unwrap_or("tcp").split(',').any(|one| one == protocol)
     }

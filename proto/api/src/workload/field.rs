@@ -29,12 +29,12 @@ pub struct Amount(Number);
 
 impl<T: Default> Field<T> {
     /// `None` if it is absent or null.
-    pub fn get(&self) -> Option<&T> {
+    pub fn given(&self) -> Option<&T> {
         self.is_given().then_some(&self.value)
     }
 
     /// The same for a change, which doesn't create it.
-    pub fn get_mut(&mut self) -> Option<&mut T> {
+    pub fn given_mut(&mut self) -> Option<&mut T> {
         self.is_given().then(|| &mut **self)
     }
 
@@ -46,11 +46,11 @@ impl<T: Default> Field<T> {
         **self = value.into();
     }
 
-    /// `None` removes it.
-    pub fn set_or_remove(&mut self, value: Option<impl Into<T>>) {
+    /// `None` makes it absent.
+    pub fn set_or_unset(&mut self, value: Option<impl Into<T>>) {
         match value {
             Some(value) => self.set(value),
-            None => self.remove(),
+            None => self.unset(),
         }
     }
 
@@ -61,7 +61,7 @@ impl<T: Default> Field<T> {
         }
     }
 
-    pub fn remove(&mut self) {
+    pub fn unset(&mut self) {
         *self = Self { is_edited: true, ..Self::default() };
     }
 
@@ -77,7 +77,7 @@ impl<T: Default> Field<T> {
 
 impl Field<String> {
     pub fn text(&self) -> Option<&str> {
-        self.get().map(String::as_str)
+        self.given().map(String::as_str)
     }
 }
 
@@ -91,7 +91,7 @@ impl Field<BTreeMap<String, String>> {
     pub fn put(&mut self, key: &str, value: Option<&str>) {
         match value {
             Some(value) => _ = self.insert(key.to_owned(), value.to_owned()),
-            None => _ = self.get_mut().map(|all| all.remove(key)),
+            None => _ = self.given_mut().map(|all| all.remove(key)),
         }
     }
 }
@@ -137,7 +137,7 @@ impl<T: fmt::Display> fmt::Display for Field<T> {
 
 impl<T: Serialize + Default> Serialize for Field<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.get().serialize(serializer)
+        self.given().serialize(serializer)
     }
 }
 
@@ -157,12 +157,12 @@ impl Amount {
 
 impl Default for Amount {
     fn default() -> Self {
-        0.into()
+        0_u64.into()
     }
 }
 
-impl From<u32> for Amount {
-    fn from(whole: u32) -> Self {
+impl From<u64> for Amount {
+    fn from(whole: u64) -> Self {
         Self(whole.into())
     }
 }

@@ -17,13 +17,13 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
 
 pub use self::app::{
-    App, Autoscale, Fetch, HealthCheck, HealthResult, Network, Query, Secret, Strategy, Task,
-    Variable, Window,
+    Answer, App, Autoscale, Fetch, HealthCheck, HealthResult, Network, Query, Secret, Strategy,
+    Task, Variable, Window,
 };
 pub use self::container::{Container, Docker, External, Parameter, Port, SecretName, Volume};
 pub use self::field::{Amount, Field};
 pub use self::job::{Job, JobDocker, JobTask};
-pub use self::pod::{Endpoint, Pod, PodContainer};
+pub use self::pod::{Endpoint, Pod, PodConstraint, PodContainer};
 pub use self::rule::{Login, Rule};
 
 pub type Labels = BTreeMap<String, String>;
@@ -54,11 +54,20 @@ impl Workload {
         }
     }
 
+    /// Empty for a job, whose role follows from its name.
+    pub fn role(&self) -> &str {
+        match self {
+            Self::App(app) => &app.role,
+            Self::Pod(pod) => &pod.role,
+            Self::Job(_) => "",
+        }
+    }
+
     /// The number of instances that an app or pod is to have.
     pub fn instances(&self) -> Option<u64> {
         match self {
-            Self::App(app) => app.instances.get().copied(),
-            Self::Pod(pod) => pod.scaling.instances.get().copied(),
+            Self::App(app) => app.instances.given().copied(),
+            Self::Pod(pod) => pod.scaling.instances.given().copied(),
             Self::Job(_) => None,
         }
     }
@@ -77,6 +86,14 @@ impl Workload {
             Self::App(app) => &app.container.docker.parameters,
             Self::Pod(_) => &[],
             Self::Job(job) => &job.task.docker.parameters,
+        }
+    }
+
+    pub fn fetch(&self) -> &[Fetch] {
+        match self {
+            Self::App(app) => &app.fetch,
+            Self::Pod(_) => &[],
+            Self::Job(job) => &job.task.fetch,
         }
     }
 

@@ -12,9 +12,11 @@ part! {
         environment: BTreeMap<String, Variable>,
         containers: Vec<PodContainer>,
         scaling: Scaling,
+        scheduling: Scheduling,
         networks: Vec<Network>,
         volumes: Vec<Volume>,
         secrets: BTreeMap<String, Secret>,
+        role: String,
         version: String,
     }
 }
@@ -31,7 +33,9 @@ part! {
 
 part! {
     Image {
+        kind: String,
         id: String,
+        force_pull: bool,
     }
 }
 
@@ -55,6 +59,26 @@ part! {
         host_port: u16,
         protocol: Vec<String>,
         labels: Labels,
+    }
+}
+
+part! {
+    Scheduling {
+        placement: Placement,
+    }
+}
+
+part! {
+    Placement {
+        constraints: Vec<PodConstraint>,
+    }
+}
+
+part! {
+    PodConstraint {
+        field_name: String,
+        operator: String,
+        value: String,
     }
 }
 

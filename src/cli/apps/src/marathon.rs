@@ -2,12 +2,12 @@
 
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::with_json::WithJson;
+use meros_cli_shared::cluster::marathon::{INFO, Info};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::listing::Listing;
-use meros_draft::json::text;
 use meros_sdk::http::Method;
-use serde_json::Value;
 
 use crate::app::transfer;
 
@@ -38,19 +38,18 @@ pub async fn run(verb: Verb) -> Result<(), Failure> {
 
 async fn show(listing: &Listing) -> Result<(), Failure> {
     let marathon = Api::marathon(&listing.cluster.marathon);
-    let info: Value = marathon.get("/v2/info").await?;
+    let WithJson { typed: info, json }: WithJson<Info> = marathon.get(INFO).await?;
     if listing.format.is_data() {
-        listing.format.print(&info);
+        listing.format.print(&json);
         return Ok(());
     }
-    let (own, config) = (|value| text(value).to_owned(), &info["marathon_config"]);
     facts::print([
-        ("leader", own(&info["leader"])),
-        ("version", marathon.release().await.unwrap_or(own(&info["version"]))),
-        ("framework", own(&info["frameworkId"])),
-        ("name", own(&config["framework_name"])),
-        ("role", own(&config["mesos_role"])),
-        ("master", own(&config["master"])),
+        ("leader", info.leader.unwrap_or_default()),
+        ("version", marathon.release().await.unwrap_or(info.version)),
+        ("framework", info.framework_id.unwrap_or_default()),
+        ("name", info.config.framework_name.unwrap_or_default()),
+        ("role", info.config.mesos_role.unwrap_or_default()),
+        ("master", info.config.master.unwrap_or_default()),
     ]);
     Ok(())
 }

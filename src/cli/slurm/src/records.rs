@@ -6,9 +6,10 @@ use std::rc::Rc;
 use jiff::Timestamp;
 use meros_api::jobs::{Attempt, Run, RunDefinition, Runs};
 use meros_cli_shared::client::outage::outlast;
+use meros_cli_shared::cluster::jobs;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
-use meros_cli_tasks::job::{job_path, report, run_path};
+use meros_cli_tasks::job::{job_path, run_path};
 use meros_jobs::slurm::{SlurmJob, run_of};
 use meros_proto::labels::SLURM;
 use meros_sdk::http::StatusCode;
@@ -81,11 +82,10 @@ impl JobId {
 /// Those of all users of the namespace, the oldest first.
 pub(crate) async fn all(cluster: &Cluster, only_active: bool) -> Result<Vec<Record>, Failure> {
     let (batch, prefix) = (&cluster.batch, namespace::job_id(JOB_PREFIX));
-    let page = outlast(async || report::page_after(batch, &prefix).await).await?;
-    let ids = page["jobs"].as_array().into_iter().flatten().filter_map(|it| it["id"].as_str());
     let mut all = Vec::new();
-    for id in ids.take_while(|it| it.starts_with(&prefix)) {
-        let path = format!("{}/runs?limit=10000&attempts=true&active={only_active}", job_path(id));
+    for job in outlast(async || jobs::beginning_with(batch, &prefix).await).await? {
+        let path =
+            format!("{}/runs?limit=10000&attempts=true&active={only_active}", job_path(&job.id));
         all.extend(outlast(async || batch.get::<Runs>(&path).await).await?.runs);
     }
     all.sort_by_key(|it| it.id);

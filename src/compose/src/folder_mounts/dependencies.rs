@@ -5,7 +5,6 @@
 use std::path::Path;
 
 use meros_draft::builds::Dockerfile;
-use meros_draft::json::text;
 
 use crate::files::read_text;
 use crate::folders::content;
@@ -20,7 +19,7 @@ const KINDS: [(&str, &str, &[&str]); 3] = [
 
 /// Their folders in `folder`, if the service is built with them and the project has none to send.
 pub(super) fn only_in_image(service: &Service<'_>, folder: &Path) -> Vec<&'static str> {
-    let image = text(&service.draft.get("container")["docker"]["image"]);
+    let image = service.draft.container.docker.image.as_str();
     let Some(recipe) = service.sources.builds.get(image) else { return Vec::new() };
     let steps = match &recipe.dockerfile {
         Dockerfile::Text(text) => text.clone(),

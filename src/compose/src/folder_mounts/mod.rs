@@ -5,7 +5,6 @@ mod dependencies;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use meros_draft::json::text;
 use meros_draft::named_volumes;
 use meros_proto::labels::{COMPOSE_FOLDERS, FILES};
 use meros_volumes::SentFiles;
@@ -142,5 +141,5 @@ impl Folder<'_> {
 }
 
 fn label(service: &Service<'_>, name: &str) -> Value {
-    serde_json::from_str(text(&service.draft.get("labels")[name])).unwrap_or_default()
+    serde_json::from_str(service.draft.labels.of(name).unwrap_or_default()).unwrap_or_default()
 }

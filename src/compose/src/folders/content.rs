@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use meros_archive::{Selection, git};
+use meros_proto::time::Timestamp;
 
 use crate::files::read_text;
 use crate::project::Project;
@@ -46,6 +48,16 @@ pub(crate) fn files(project: &Project, path: &Path) -> Result<Vec<PathBuf>, Stri
         all.clear();
     }
     Ok(all)
+}
+
+/// Of a file, or of the [`files`] in a folder. A copy or a rename counts, whatever time it has kept.
+pub(super) fn last_change(project: &Project, path: &Path) -> Option<Timestamp> {
+    let all = match path.is_dir() {
+        true => files(project, path).ok()?.iter().map(|file| path.join(file)).collect(),
+        false => vec![path.to_owned()],
+    };
+    let facts = all.iter().filter_map(|file| file.metadata().ok());
+    facts.map(|it| Timestamp::from_secs_f64(it.ctime() as f64 + it.ctime_nsec() as f64 / 1e9)).max()
 }
 
 /// The names of the folders at the top of `path` that have something, and aren't selected.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use meros_archive::{Selection, is_sqlite_name};
+use meros_proto::time::Timestamp;
 use meros_volumes::database_with_files;
 
 use super::binds::{Bind, binds, volume_name};
@@ -96,6 +97,27 @@ impl Plan {
                 Ok(Decision { name: name.clone(), choice, selection, notice: None })
             });
         }
+    }
+
+    /// When a file was last changed that `service` mounts from the project itself. What another service may write there is
+    /// data, and doesn't count.
+    pub(crate) fn last_change_in_place(
+        &self,
+        project: &Project,
+        service: &str,
+    ) -> Option<Timestamp> {
+        let all = Vec::from_iter(binds(project));
+        let is_data = |path: &Path| {
+            all.iter().any(|it| it.service != service && it.path == path && it.may_write())
+        };
+        let is_in_place = |path: &Path| {
+            self.0.get(path).is_none_or(|it| it.as_ref().is_ok_and(|it| it.choice == Choice::Host))
+        };
+        let own = all
+            .iter()
+            .filter(|it| it.service == service && !it.is_absolute && !it.node.is_pasted());
+        let paths = own.map(|it| &it.path).filter(|path| is_in_place(path) && !is_data(path));
+        paths.filter_map(|path| content::last_change(project, path)).max()
     }
 
     /// The folders below `top` that a mount of it must show as the others see them.

@@ -11,7 +11,7 @@ fn update(text: &str, defaults: Option<&str>) -> Mapped {
     map_for(
         &[("c.yaml", text.as_bytes())],
         &Selection::default(),
-        &Deployed::of([&app].into_iter()),
+        &super::deployed_as([&app].into_iter()),
     )
 }
 
@@ -78,7 +78,7 @@ fn a_service_without_the_label_is_not_restarted_until_the_file_chooses() {
     for service in ["{image: x}", "{image: x, deploy: {endpoint_mode: vip}}"] {
         let mapped = update(&format!("services: {{a: {service}}}"), None);
         assert!(mapped.findings.contains("set `x-meros-defaults: compose`"), "{service}");
-        assert_eq!(mapped.group["apps"], json!([]), "{service}");
+        assert_eq!(mapped.apps, [], "{service}");
     }
 }
 
@@ -95,7 +95,7 @@ fn a_service_keeps_configs_in_its_definition_if_it_has_them_there() {
         (&first["fetch"][0]["uri"], &first["secrets"]),
         (&json!("data:;base64,aGk="), &Value::Null)
     );
-    assert_eq!(app_in(&Deployed::of([&first].into_iter())), first);
+    assert_eq!(app_in(&super::deployed_as([&first].into_iter())), first);
     assert!(!app_in(&Deployed::default()).to_string().contains("aGk="));
 }
 
@@ -104,7 +104,7 @@ fn labels_for_a_proxy_do_not_make_other_services_restart() {
     let text = b"services: {seed: {image: x}, web: {image: x, deploy: {labels: {a: b}}}}";
     let mapped = map(&[("c.yaml", text)]);
     mapped.assert_has("/labels/MEROS_RESTART", &json!("never"));
-    assert_eq!(mapped.group["apps"][1]["labels"]["MEROS_COMPOSE_DEFAULTS"], "swarm");
+    assert_eq!(mapped.apps[1].labels.of("MEROS_COMPOSE_DEFAULTS"), Some("swarm"));
 }
 
 #[test]
@@ -123,8 +123,12 @@ fn a_new_server_that_writes_to_no_mount_starts_first() {
             |share| json!({"labels": labels, "upgradeStrategy": {"maximumOverCapacity": share}}),
         );
         let text = format!("services: {{a: {{image: x, {keys}}}}}");
-        map_for(&[("c.yaml", text.as_bytes())], &Selection::default(), &Deployed::of(app.iter()))
-            .assert_has("/upgradeStrategy/maximumOverCapacity", &json!(wanted));
+        map_for(
+            &[("c.yaml", text.as_bytes())],
+            &Selection::default(),
+            &super::deployed_as(app.iter()),
+        )
+        .assert_has("/upgradeStrategy/maximumOverCapacity", &json!(wanted));
     }
 }
 
@@ -134,8 +138,12 @@ fn the_retries_of_a_check_reach_the_agent_unless_that_would_restart_the_service(
     let label = "/labels/MEROS_IMAGE_HEALTHCHECK";
     let mut app = map(&[("c.yaml", text)]).group["apps"][0].take();
     for wanted in [json!("retries=10"), Value::Null] {
-        map_for(&[("c.yaml", text)], &Selection::default(), &Deployed::of([&app].into_iter()))
-            .assert_has(label, &wanted);
+        map_for(
+            &[("c.yaml", text)],
+            &Selection::default(),
+            &super::deployed_as([&app].into_iter()),
+        )
+        .assert_has(label, &wanted);
         *app.pointer_mut(label).expect("a new service has it") = Value::Null;
     }
 }

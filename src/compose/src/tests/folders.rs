@@ -11,13 +11,13 @@ fn project(service: &str, files: &[&str], before: Option<&Mapped>) -> Mapped {
     let mut all = vec![("c.yaml", text.as_bytes()), (".gitignore", b"*.log\n*.built\n")];
     all.extend(files.iter().map(|name| (*name, &b"x"[..])));
     let members = before.and_then(|it| it.group["apps"].as_array());
-    let mut deployed = Deployed::of(members.into_iter().flatten());
+    let mut deployed = super::deployed_as(members.into_iter().flatten());
     (deployed.has_volumes, deployed.sends_folders) = (true, true);
     map_for(&all, &Selection::default(), &deployed)
 }
 
 fn choices(mapped: &Mapped) -> Value {
-    let label = mapped.group["apps"][0]["labels"][meros_proto::labels::COMPOSE_FOLDERS].as_str();
+    let label = mapped.apps[0].labels.of(meros_proto::labels::COMPOSE_FOLDERS);
     serde_json::from_str(label.unwrap_or_else(|| panic!("{}", mapped.findings))).unwrap()
 }
 
@@ -76,10 +76,10 @@ fn what_would_lose_data_is_refused() {
 
 /// Each as `VOLUME:PATH`.
 fn volumes(mapped: &Mapped, app: usize) -> String {
-    let all = mapped.group["apps"][app]["container"]["volumes"].as_array();
-    let line = |it: &Value| {
-        let source = it["external"]["name"].as_str().or(it["hostPath"].as_str()).unwrap();
-        format!("{source}:{}", it["containerPath"].as_str().unwrap())
+    let all = mapped.apps[app].container.volumes.given();
+    let line = |it: &meros_api::workload::Volume| {
+        let source = it.external.name.text().or(it.host_path.text()).unwrap();
+        format!("{source}:{}", it.container_path)
     };
     Vec::from_iter(all.into_iter().flatten().map(line)).join(" ")
 }

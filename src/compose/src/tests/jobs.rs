@@ -1,6 +1,5 @@
 //! Services that end, and the choice of services.
 
-use meros_draft::json::{items, text};
 use serde_json::json;
 
 use super::{Mapped, map, map_for};
@@ -15,8 +14,7 @@ fn project(services: &str) -> Mapped {
 /// Those of the apps, and then those of the jobs.
 fn ids(mapped: &Mapped) -> String {
     assert!(!mapped.findings.contains("error: "), "{}", mapped.findings);
-    let all = items(&mapped.group["apps"]).chain(items(&mapped.group["jobs"]));
-    Vec::from_iter(all.map(|it| text(&it["id"]))).join(" ")
+    Vec::from_iter(mapped.members().iter().map(|it| it.id())).join(" ")
 }
 
 #[test]
@@ -60,7 +58,7 @@ fn a_job_has_its_service_s_container_and_looks_up_the_names_of_apps() {
         "completions": 1, "everyAgent": false, "overlap": "forbid", "historyLimit": 10,
         "retry": {"limit": 0, "delaySeconds": 5.0, "factor": 1},
     });
-    assert_eq!(mapped.group["jobs"], json!([wanted]));
+    assert_eq!(json!(mapped.jobs), json!([wanted]));
     mapped.assert_has("/dependencies", &json!(null));
 }
 
@@ -76,7 +74,7 @@ fn the_restart_policy_and_the_mode_give_a_job_s_retries_and_tasks() {
         ("network_mode: none", "/task/docker/network", json!("none")),
     ] {
         let mapped = project(&format!("a: {{image: x, {keys}}}, {WAITS}"));
-        assert_eq!(mapped.group["jobs"][0].pointer(pointer), Some(&wanted), "{keys}");
+        assert_eq!(json!(mapped.jobs[0]).pointer(pointer), Some(&wanted), "{keys}");
     }
     project(&format!("a: {{image: x, links: [b]}}, {WAITS}")).assert_says("error", "form a cycle");
 }
@@ -88,11 +86,11 @@ fn steps_of_pre_start_are_jobs_with_parts_of_their_service() {
         "a: {{image: x, user: u, command: c, environment: {{K: 1, L: 1}}, ports: [1], pre_start: {steps}}}"
     ));
     assert_eq!(ids(&mapped), "/s/a s.a-pre-start-1 s.a-pre-start-2");
-    let [one, two] = [0, 1].map(|at| &mapped.group["jobs"][at]["task"]);
-    assert_eq!((&one["args"], &one["env"]), (&json!(["one"]), &json!({"K": "1", "L": "2"})));
-    assert_eq!(one["docker"]["parameters"][0], json!({"key": "user", "value": "u"}));
-    assert_eq!((&two["args"], &two["docker"]["image"]), (&json!(null), &json!("y")));
-    assert_eq!(two["docker"]["parameters"][0]["key"], "dns-search");
+    let [one, two] = [0, 1].map(|at| &mapped.jobs[at].task);
+    assert_eq!(json!((&one.args, &one.env)), json!([["one"], {"K": "1", "L": "2"}]));
+    assert_eq!(json!(one.docker.parameters[0]), json!({"key": "user", "value": "u"}));
+    assert_eq!((two.args.given(), two.docker.image.text()), (None, Some("y")));
+    assert_eq!(*two.docker.parameters[0].key, "dns-search");
     project("a: {image: x, pre_start: [{}]}, a-pre-start-1: {image: x}")
         .assert_says("error", "which exists");
 }
@@ -118,7 +116,7 @@ fn the_task_s_user_of_apps_and_jobs_is_apart_from_that_in_the_container() {
     let mapped = project(&format!(
         "a: {{{users}, ports: [1]}}, b: {{{users}, deploy: {{mode: replicated-job}}}}"
     ));
-    let (app, job) = (&mapped.group["apps"][0], &mapped.group["jobs"][0]["task"]);
-    assert_eq!((&app["user"], &job["user"]), (&json!("alice"), &json!("alice")));
-    assert_eq!(job["docker"]["parameters"][0], json!({"key": "user", "value": "u"}));
+    let (app, job) = (&mapped.apps[0], &mapped.jobs[0].task);
+    assert_eq!((app.user.text(), job.user.text()), (Some("alice"), Some("alice")));
+    assert_eq!(json!(job.docker.parameters[0]), json!({"key": "user", "value": "u"}));
 }

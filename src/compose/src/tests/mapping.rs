@@ -270,7 +270,7 @@ fn names_belong_to_networks() {
         mapped.assert_has("/labels/MEROS_DNS_ALIASES", &answers);
     }
     let linked = service("network_mode: bridge, links: ['quiet:q']");
-    assert_eq!(linked.group["apps"][2]["labels"]["MEROS_DNS_ALIASES"], "/s/q,/s_default/quiet");
+    assert_eq!(linked.apps[2].labels.of("MEROS_DNS_ALIASES"), Some("/s/q,/s_default/quiet"));
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn a_name_with_dots_makes_the_resolvers_of_its_network_search_first() {
     let mapped = service("networks: {default: {aliases: [db.example.com]}}");
     mapped
         .assert_has("/labels/MEROS_DNS_ALIASES", &json!("/s_default/a,/s_default/db.example.com"));
-    let options = |it: &Mapped| it.group["apps"][1]["container"]["docker"]["parameters"].clone();
+    let options = |it: &Mapped| json!(it.apps[1].container.docker.parameters);
     assert_eq!(options(&mapped), json!([{"key": "dns-option", "value": "ndots:3"}]));
     assert_eq!(options(&service("networks: {front: {aliases: [a.b]}}")), Value::Null);
 }

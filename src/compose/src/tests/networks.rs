@@ -1,6 +1,6 @@
 //! Projects in a cluster with a pool.
 
-use meros_draft::json::items;
+use meros_api::workload::App;
 use serde_json::{Value, json};
 
 use super::{Mapped, map, map_for};
@@ -26,15 +26,15 @@ fn pooled(file: &[u8]) -> Mapped {
 }
 
 fn fabric_after(mapped: &Mapped) -> Option<Fabric> {
-    Deployed::of(items(&mapped.group["apps"]).chain(items(&mapped.group["jobs"]))).fabric
+    Deployed::of(mapped.members().iter()).fabric
 }
 
 #[test]
 fn services_and_jobs_join_their_networks_and_only_published_ports_are_mapped() {
     let shop = pooled(SHOP);
-    let names = |app: &Value| json!(Vec::from_iter(meros_draft::networks::names(&app["networks"])));
+    let names = |app: &App| Value::from_iter(app.networks.iter().map(|it| it.name.text()));
     assert_eq!(
-        Value::from_iter(items(&shop.group["apps"]).map(names)),
+        Value::from_iter(shop.apps.iter().map(names)),
         json!([["edge-net", "my_shop_back"], ["my_shop_back"], ["my_shop_default"], ["default"]])
     );
     let published = json!([{
@@ -44,12 +44,12 @@ fn services_and_jobs_join_their_networks_and_only_published_ports_are_mapped() {
     shop.assert_has("/container/portMappings", &published);
     shop.assert_has("/labels/MEROS_DNS_SEARCH", &json!("/my_shop_back,/edge-net"));
     shop.assert_has("/labels/MEROS_DNS_OWN_NAMES", &json!("db,sql"));
-    assert_eq!(shop.group["apps"][1]["labels"]["MEROS_DNS_OWN_NAMES"], Value::Null);
-    let (db, jobs) = (&shop.group["apps"][1], &shop.group["jobs"]);
-    assert_eq!(db["container"]["portMappings"], json!([]));
-    assert_eq!(db["labels"]["MEROS_DNS_ALIASES"], "/my_shop_back/db,/my_shop_back/sql");
-    assert_eq!(jobs[0]["task"]["docker"]["networks"], json!(["my_shop_back", "proxy"]));
-    assert_eq!(jobs[1]["task"]["docker"]["network"], "my_shop_default");
+    assert_eq!(shop.apps[1].labels.of("MEROS_DNS_OWN_NAMES"), None);
+    let (db, jobs) = (&shop.apps[1], &shop.jobs);
+    assert_eq!(json!(db.container.port_mappings), json!([]));
+    assert_eq!(db.labels.of("MEROS_DNS_ALIASES"), Some("/my_shop_back/db,/my_shop_back/sql"));
+    assert_eq!(*jobs[0].task.docker.networks, ["my_shop_back", "proxy"]);
+    assert_eq!(*jobs[1].task.docker.network, "my_shop_default");
     assert_eq!(shop.findings.lines().count(), 1, "{}", shop.findings);
     shop.assert_says("warning", "can't be limited to 192.0.2.1");
 }
@@ -88,6 +88,6 @@ fn a_domain_finds_its_login_app_and_its_page_in_the_project() {
         web: {image: nginx, x-meros-domains: [{name: a.test, login_app: gate, error_page: oops}]}";
     let mapped = pooled(text.as_bytes());
     mapped.assert_has("/container/portMappings/0/hostPort", &json!(0));
-    let web = mapped.group["apps"][1].to_string();
+    let web = json!(mapped.apps[1]).to_string();
     assert!(web.contains("my_shop_oops"), "{web}");
 }

@@ -19,7 +19,7 @@ fn project(services: &str, deployed: &Deployed) -> Mapped {
 
 fn deployed(mapped: &Mapped) -> Deployed {
     let members = ["apps", "jobs"].map(|it| mapped.group[it].as_array());
-    Deployed::of(members.into_iter().flatten().flatten())
+    super::deployed_as(members.into_iter().flatten().flatten())
 }
 
 fn external(name: &str, options: &Value, shared: bool) -> Value {

@@ -1,9 +1,10 @@
 //! Names the app, pod or group whose id is in the way. Marathon's refusal only states the rule.
 
+use meros_api::workload::Workload;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::app_ids::path_in;
+use meros_cli_shared::cluster::marathon;
 use meros_cli_shared::failure::Failure;
-use meros_draft::json::{items, text};
 use meros_proto::phrase::ID_TAKEN;
 use serde_json::Value;
 
@@ -17,10 +18,9 @@ pub(super) async fn explain(
     if !ID_TAKEN.is_in(&failure.to_string()) {
         return failure;
     }
-    let apps: Value = marathon.get("/v2/apps").await.unwrap_or_default();
-    let pods: Value = marathon.get("/v2/pods").await.unwrap_or_default();
-    let apps = items(&apps["apps"]).map(|app| (Kind::App, text(&app["id"])));
-    let existing = Vec::from_iter(apps.chain(items(&pods).map(|it| (Kind::Pod, text(&it["id"])))));
+    let stored = marathon::definitions(marathon).await.unwrap_or_default();
+    let kind_of = |it: &Workload| if it.as_app().is_some() { Kind::App } else { Kind::Pod };
+    let existing = Vec::from_iter(stored.iter().map(|it| (kind_of(it), it.id())));
     let is_pods = path.starts_with("/v2/pods") || path.starts_with("/v2/preview/pods");
     let kind = if is_pods { Kind::Pod } else { Kind::App };
     let with_existing =

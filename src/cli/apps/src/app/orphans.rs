@@ -6,14 +6,16 @@ use meros_api::apps::{AdoptOrder, Orphans};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::found::{Found, Scope};
-use meros_cli_shared::cluster::reservations;
+use meros_cli_shared::cluster::frameworks::Frameworks;
+use meros_cli_shared::cluster::marathon::{INFO, Info};
+use meros_cli_shared::cluster::reservations::{self, OfAgents, Reservations};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::number;
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
-use meros_draft::json::{items, text};
+use meros_proto::v1::Resource;
 use meros_sdk::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -60,7 +62,7 @@ struct Orphan {
     host: String,
     role: String,
     /// As requests have them.
-    resources: Vec<Value>,
+    resources: Vec<Resource>,
 }
 
 pub(super) async fn run(verb: Verb) -> Result<(), Failure> {
@@ -89,7 +91,8 @@ async fn list(listing: &Listing, quiet: Quiet) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["INSTANCE", "APP", "AGENT", "VOLUMES"]);
     for orphan in orphans {
-        let described = |it| format!("{} ({} MiB)", path_of(it), number(reservations::size(it)));
+        let described =
+            |it| format!("{} ({} MiB)", reservations::path(it), number(reservations::size(it)));
         let described = Vec::from_iter(orphan.volumes().map(described)).join(", ");
         table.row(vec![orphan.instance, orphan.app, orphan.host, described]);
     }
@@ -99,19 +102,15 @@ async fn list(listing: &Listing, quiet: Quiet) -> Result<(), Failure> {
 
 async fn adopt(orphan: &Orphan, number: Option<u32>, cluster: &Cluster) -> Result<(), Failure> {
     let (Orphan { instance, app, role, .. }, marathon) = (orphan, Api::marathon(&cluster.marathon));
-    let paths = BTreeSet::from_iter(orphan.volumes().map(path_of));
+    let paths = BTreeSet::from_iter(orphan.volumes().map(reservations::path));
     let listed = Vec::from_iter(paths.iter().copied()).join(", ");
     let hint = format!("it needs {app} in the role {role}, with the persistent volumes {listed}");
     let found =
         Found::find(&marathon, Scope::Any, app).await.map_err(|it| it.hint(hint.clone()))?;
-    let lists = [(&found.definition["container"], "containerPath"), (&found.definition, "name")];
-    let wanted = lists.into_iter().flat_map(|(holder, key)| {
-        items(&holder["volumes"])
-            .filter(|it| it["persistent"].is_object())
-            .map(move |it| text(&it[key]))
-    });
-    if found.id != *app || found.definition["role"] != *role || BTreeSet::from_iter(wanted) != paths
-    {
+    let stored = found.workload()?;
+    let persistent = stored.volumes().iter().filter(|it| it.persistent.is_given());
+    let wanted = persistent.map(|it| it.container_path.text().unwrap_or(&it.name));
+    if found.id != *app || stored.role() != role || BTreeSet::from_iter(wanted) != paths {
         return Err(
             Failure::new(format!("{} can't use the volumes of {instance}", found.id)).hint(hint)
         );
@@ -148,13 +147,12 @@ async fn find(cluster: &Cluster, instance: &str) -> Result<Orphan, Failure> {
 /// Marathon stores an instance before it reserves for it, so it is asked last.
 async fn all(cluster: &Cluster) -> Result<Vec<Orphan>, Failure> {
     let (master, marathon) = (Api::master(&cluster.master), Api::marathon(&cluster.marathon));
-    let agents: Value = master.get("/slaves").await?;
-    let frameworks: Value = master.get("/frameworks").await?;
-    let info: Value = marathon.get("/v2/info").await?;
-    let others = items(&frameworks["frameworks"])
-        .map(|it| &it["id"])
-        .filter(|it| **it != info["frameworkId"]);
-    let mut reserved = reservations(&agents, &others.map(text).collect());
+    let OfAgents { slaves: agents } = master.get("/slaves").await?;
+    let frameworks = Frameworks::without_tasks(&master).await?.frameworks;
+    let own = marathon.get::<Info>(INFO).await?.framework_id;
+    let others =
+        frameworks.iter().map(|it| it.id.as_str()).filter(|id| Some(*id) != own.as_deref());
+    let mut reserved = reservations(&agents, &others.collect());
     let ids = Vec::from_iter(
         reserved.keys().map(|it| format!("instance={}", utf8_percent_encode(it, NON_ALPHANUMERIC))),
     );
@@ -172,14 +170,20 @@ async fn all(cluster: &Cluster) -> Result<Vec<Orphan>, Failure> {
 }
 
 /// By instance, without those of the `others` among the frameworks: another Marathon has its own instances.
-fn reservations(agents: &Value, others: &BTreeSet<&str>) -> BTreeMap<String, Orphan> {
+fn reservations(agents: &[Reservations], others: &BTreeSet<&str>) -> BTreeMap<String, Orphan> {
     let mut all = BTreeMap::new();
-    for agent in items(&agents["slaves"]) {
-        for resource in reservations::reserved(agent) {
-            let Some(reservation) = items(&resource["reservations"]).last() else { continue };
+    for agent in agents {
+        for resource in agent.all() {
+            let Some(reservation) = resource.reservations.last() else { continue };
             let label = |key: &str| {
-                items(&reservation["labels"]["labels"]).find(|it| it["key"] == key)?["value"]
-                    .as_str()
+                reservation
+                    .labels
+                    .as_ref()?
+                    .labels
+                    .iter()
+                    .find(|it| it.key() == key)?
+                    .value
+                    .as_deref()
             };
             let is_of_other = label("marathon_framework_id").is_some_and(|it| others.contains(it));
             let Some(instance) = label("marathon_task_id").filter(|_| !is_of_other) else {
@@ -187,9 +191,9 @@ fn reservations(agents: &Value, others: &BTreeSet<&str>) -> BTreeMap<String, Orp
             };
             let orphan = all.entry(instance.to_owned()).or_insert_with(|| Orphan {
                 instance: instance.to_owned(),
-                agent: text(&agent["id"]).to_owned(),
-                host: text(&agent["hostname"]).to_owned(),
-                role: text(&reservation["role"]).to_owned(),
+                agent: agent.id.clone(),
+                host: agent.hostname.clone(),
+                role: reservation.role().to_owned(),
                 ..Orphan::default()
             });
             orphan.resources.push(reservations::as_request(resource));
@@ -199,11 +203,7 @@ fn reservations(agents: &Value, others: &BTreeSet<&str>) -> BTreeMap<String, Orp
 }
 
 impl Orphan {
-    fn volumes(&self) -> impl Iterator<Item = &Value> {
+    fn volumes(&self) -> impl Iterator<Item = &Resource> {
         self.resources.iter().filter(|it| !reservations::name(it).is_empty())
     }
-}
-
-fn path_of(volume: &Value) -> &str {
-    text(&volume["disk"]["volume"]["container_path"])
 }

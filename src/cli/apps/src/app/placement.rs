@@ -27,14 +27,14 @@ const RULE: &str = "APP[,field=NAME][,preferred]";
 impl PlacementFlags {
     /// A rule replaces the earlier ones about the same app and field.
     pub(super) fn apply(&self, draft: &mut Draft) {
-        let mut placement = of(&json!({"labels": draft.get("labels")}));
+        let mut placement = draft.extension(&draft.placement, PLACEMENT);
         let mut option = None;
         if let Some(strategy) = &self.placement {
-            placement["strategy"] = json!(strategy);
+            placement.insert("strategy".to_owned(), json!(strategy));
             option = Some("--placement");
         }
         if let Some(rebalance) = self.rebalance {
-            placement["rebalance"] = json!(rebalance);
+            placement.insert("rebalance".to_owned(), json!(rebalance));
             option = Some("--rebalance");
         }
         let affinities = self.affinity.iter().map(|rule| (rule, "affinity", "--affinity"));
@@ -45,18 +45,15 @@ impl PlacementFlags {
                     all.retain(|old| app_of(old) != app_of(rule) || old["field"] != rule["field"]);
                 }
             }
-            push(&mut placement[key], rule.clone());
+            if let Value::Array(all) = placement.entry(key).or_insert(json!([])) {
+                push(all, rule.clone());
+            }
             option = Some(flag);
         }
         if let Some(option) = option {
-            draft.set("placement", placement, option);
+            draft.edit(option).placement.set(placement);
         }
     }
-}
-
-fn of(app: &Value) -> Value {
-    let label = serde_json::from_str(text(&app["labels"][PLACEMENT]));
-    Value::Object(label.unwrap_or_default())
 }
 
 fn app_of(rule: &Value) -> &str {
@@ -83,7 +80,8 @@ mod tests {
     #[test]
     fn flags_add_to_the_rules_of_an_app_and_replace_those_about_the_same_app() {
         let before = json!({"affinity": ["db", {"app": "db", "field": "@zone"}]});
-        let mut draft = Draft::of(json!({"labels": {"MEROS_PLACEMENT": before.to_string()}}));
+        let mut draft =
+            Draft::of(&json!({"labels": {"MEROS_PLACEMENT": before.to_string()}})).unwrap();
         let anti_affinity = ["db", "/log,field=rack,preferred"].map(|it| rule(it).unwrap()).into();
         PlacementFlags {
             placement: None,
@@ -97,7 +95,7 @@ mod tests {
             "affinity": [{"app": "db", "field": "@zone"}],
             "antiAffinity": [{"app": "db"}, {"app": "/log", "field": "rack", "required": false}],
         });
-        assert_eq!(*draft.get("placement"), after);
+        assert_eq!(draft.definition()["placement"], after);
         assert!(rule("db,rack").is_err());
     }
 }

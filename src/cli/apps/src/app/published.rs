@@ -15,12 +15,13 @@ use meros_api::services::{Balancer, Service};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::follower::Progress;
+use meros_cli_shared::cluster::marathon::{self, Info};
 use meros_cli_shared::cluster::services::{self, Services};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::terminal::escape;
 use meros_draft::json::{items, text};
 use meros_services::labels::{PUBLISH, PUBLISH_LOCAL};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -77,23 +78,22 @@ impl PublishedPorts {
             && ["container", "containers", "portDefinitions"].iter().all(|key| body[key].is_null())
         {
             // Scaling, restarts and partial changes keep the ports.
-            let stored: Value = marathon.get(&super::path(id)).await.unwrap_or_default();
+            let stored = marathon::app(&marathon, id).await.unwrap_or_default();
             let kept = |it| Publication { is_new: false, replaces: true, ..it };
             return Self {
-                wanted: publications(id, &stored["app"]).into_iter().map(kept).collect(),
+                wanted: publications(id, &json!(stored)).into_iter().map(kept).collect(),
                 master,
             };
         }
         if wanted.is_empty() {
             return Self { wanted, master };
         }
-        let apps: Value = marathon.get("/v2/apps").await.unwrap_or_default();
-        let pods: Value = marathon.get("/v2/pods").await.unwrap_or_default();
-        for definition in items(&apps["apps"]).chain(items(&pods)) {
-            let id = text(&definition["id"]);
+        for definition in marathon::definitions(&marathon).await.unwrap_or_default() {
+            let id = definition.id();
             for own in wanted.iter_mut().filter(|it| it.app == id) {
                 own.replaces = true;
-                own.is_new = publications(id, definition).iter().all(|it| it.port != own.port);
+                own.is_new =
+                    publications(id, &json!(definition)).iter().all(|it| it.port != own.port);
             }
         }
         Self { wanted, master }
@@ -125,13 +125,11 @@ impl PublishedPorts {
             return Ok(());
         };
         // `--master` may be the default address, and belong to another cluster.
-        let info: Value = marathon.get("/v2/info").await.unwrap_or_default();
+        let framework = Info::ask(marathon).await.framework_id.unwrap_or_default();
         let cluster = |id| str::rsplit_once(id, '-').map(|(cluster, _)| cluster);
         // An agent may still have the port of an app that was just removed.
         sleep(CLOSE_LIMIT).await;
-        if cluster(text(&info["frameworkId"])) != cluster(&balancers[0].agent_id)
-            || !is_taken(taken).await
-        {
+        if cluster(&framework) != cluster(&balancers[0].agent_id) || !is_taken(taken).await {
             return Ok(());
         }
         let hosts = BTreeSet::from_iter(
@@ -206,7 +204,7 @@ impl PublishedPorts {
     }
 }
 
-/// Of an app or a pod.
+/// Of an app or a pod, also as a file has it.
 fn publications(id: &str, definition: &Value) -> Vec<Publication> {
     let of_pod = items(&definition["containers"]).flat_map(|it| items(&it["endpoints"]));
     let container = &definition["container"];

@@ -126,7 +126,7 @@ pub(super) async fn confirm_override(
 pub fn persistent_volumes(definition: &Workload) -> Vec<String> {
     let all = definition.volumes().iter().filter(|volume| volume.persistent.is_given());
     all.map(|volume| {
-        let name = volume.name.get().unwrap_or(&volume.container_path);
+        let name = volume.name.given().unwrap_or(&volume.container_path);
         format!("{name} ({} MiB)", volume.persistent.size.as_f64())
     })
     .collect()

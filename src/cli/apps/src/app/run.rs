@@ -1,5 +1,6 @@
 //! `meros app run`: an app from one line, as with `docker service create`.
 
+use meros_api::workload::Container;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::joining;
@@ -7,17 +8,16 @@ use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::Objects;
 use meros_draft::Draft;
-use meros_draft::json::items;
 use meros_draft::networks;
 use meros_draft::resources::CPUS;
 use meros_namespaces::{Amounts, Namespace};
 use meros_objects::Spec;
 use meros_proto::labels::ENV_PREFIX;
 use meros_sdk::http::{Method, StatusCode};
-use serde_json::{Value, json};
 
 use super::Change;
 use super::change::ChangeRequest;
+use super::from_options::Preset;
 use super::settings::Settings;
 use super::settings::network::{self, Network, network};
 use super::settings::upgrade::{Order, strategy};
@@ -27,7 +27,7 @@ use super::settings::upgrade::{Order, strategy};
 pub(super) struct Flags {
     /// The app's id [default: the image's name]
     #[arg(long, value_name = "ID")]
-    name: Option<String>,
+    pub(super) name: Option<String>,
     #[command(flatten)]
     settings: Settings,
     /// Shell command to run; without an image it runs on the agents themselves
@@ -40,7 +40,7 @@ pub(super) struct Flags {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    pub(super) change: Change,
+    change: Change,
     /// The image, and what its entry point gets as arguments
     // One argument: everything behind the image belongs to the command, options too.
     #[arg(
@@ -49,7 +49,14 @@ pub(super) struct Flags {
         trailing_var_arg = true,
         required_unless_present = "cmd"
     )]
-    image: Vec<String>,
+    pub(super) image: Vec<String>,
+}
+
+impl Flags {
+    pub(super) fn with(mut self, preset: Preset, change: Change) -> Self {
+        self.settings.begin_with(&preset);
+        Self { name: Some(preset.id), image: vec![preset.image], change, ..self }
+    }
 }
 
 /// Creates the app.
@@ -61,20 +68,20 @@ pub(super) async fn run(mut flags: Flags) -> Result<(), Failure> {
     let login = flags.settings.apply_login(&mut draft)?;
     let master = &flags.change.cluster.master;
     if flags.network.is_empty() && draft.has_image() && joining::is_default(master).await? {
-        draft.set("networks", vec![networks::cluster_default()], "--network");
+        draft.edit("--network").networks.set([networks::cluster_default()]);
     }
     let app = draft.definition();
     if flags.dry_run {
         flags.change.format.print(&app);
         return Ok(());
     }
-    let id = app["id"].as_str().unwrap_or_default().to_owned();
+    let id = draft.id.to_string();
     joining::check(master, &id, &network::needed(&flags.network)).await?;
     if let Some(login) = login {
         login.store(master).await?;
     }
     // Marathon gives an app without this field a port that the user didn't ask for.
-    let has_ports = !app["portDefinitions"].is_null() || !draft.has_host_network();
+    let has_ports = draft.port_definitions.is_given() || !draft.has_host_network();
     let request = ChangeRequest {
         path: "/v2/apps".to_owned(),
         name_field: &|path| draft.option(path),
@@ -101,7 +108,7 @@ pub(super) async fn preview(flags: Flags) -> Result<(), Failure> {
     let draft = define(&flags, &default_task(master, flags.name.as_deref()).await)?;
     let (app, marathon) = (draft.definition(), Api::marathon(marathon));
     super::apply::preview(&marathon, "/v2/preview/apps", &app, &|path| draft.option(path)).await?;
-    flags.change.check_ports(&[app["id"].as_str().unwrap_or_default().to_owned()], &app).await
+    flags.change.check_ports(&[draft.id.to_string()], &app).await
 }
 
 /// The default sizes of the namespace that the app `name` is in. None if the master doesn't tell: it is optional here.
@@ -126,32 +133,32 @@ fn define(flags: &Flags, sizes: &Amounts) -> Result<Draft, Failure> {
         (None, Some(image)) => name_of(image),
         (None, None) => return Err(Failure::new("--cmd without an image needs a --name")),
     };
-    draft.set("id", namespace::new_app_id(&name), "--name");
-    draft.set("instances", 1, "--replicas");
+    draft.edit("--name").id.set(namespace::new_app_id(&name));
+    draft.edit("--replicas").instances.set(1_u64);
     // Marathon's own default is a whole CPU.
-    draft.set("cpus", sizes.get("cpus").copied().unwrap_or(CPUS), "--cpus");
+    draft.edit("--cpus").cpus.set(sizes.get("cpus").copied().unwrap_or(CPUS));
     if let Some(mem) = sizes.get("mem") {
-        draft.set("mem", *mem, "--memory");
+        draft.edit("--memory").mem.set(*mem);
     }
     if let Some(cmd) = &flags.cmd {
         if !arguments.is_empty() {
             return Err(Failure::new("--cmd and a command after the image exclude each other"));
         }
-        draft.set("cmd", cmd.clone(), "--cmd");
+        draft.edit("--cmd").cmd.set(cmd);
     }
     if let Some(image) = image {
         meros_draft::words::image(image).map_err(Failure::new)?;
-        draft.set("container", json!({ "type": "DOCKER", "docker": { "image": image } }), "IMAGE");
+        draft.edit("IMAGE").container.set(Container::of_image(image));
     }
     network::set(&mut draft, &flags.network)?;
     flags.settings.apply(&mut draft, Some(arguments).filter(|it| !it.is_empty()))?;
     network::check_ports(&draft)?;
     networks::assign_ports(&mut draft, "--network");
     keep_image_variables(&mut draft);
-    if draft.get("upgradeStrategy").is_null() && has_fixed_port(&draft) {
+    if !draft.upgrade_strategy.is_given() && has_fixed_port(&draft) {
         // A new instance can't take the port before the old one has left it.
-        let instances = draft.get("instances").as_u64().unwrap_or(1);
-        draft.set("upgradeStrategy", strategy(instances, 1, Order::StopFirst), "--publish");
+        let one_by_one = strategy(*draft.instances, 1, Order::StopFirst);
+        draft.edit("--publish").upgrade_strategy.set(one_by_one);
     }
     Ok(draft)
 }
@@ -159,19 +166,14 @@ fn define(flags: &Flags, sizes: &Amounts) -> Result<Draft, Failure> {
 /// Many images listen on `$HOST` and `$PORT`, which Marathon would set to the agent's.
 fn keep_image_variables(draft: &mut Draft) {
     // The container's port 0 is the agent's, which the program has to read from `$PORT`.
-    let needs_port =
-        items(&draft.get("container")["portMappings"]).any(|port| port["containerPort"] == 0);
-    if !draft.has_host_network() && !needs_port && draft.get("labels")[ENV_PREFIX].is_null() {
-        draft.edit("labels", "--label")[ENV_PREFIX] = "MARATHON_".into();
+    let needs_port = draft.container.port_mappings.iter().any(|port| *port.container_port == 0);
+    if !draft.has_host_network() && !needs_port && !draft.labels.contains_key(ENV_PREFIX) {
+        draft.set_label(ENV_PREFIX, Some("MARATHON_"), "--label");
     }
 }
 
 fn has_fixed_port(draft: &Draft) -> bool {
-    let fixed = |list: &Value, key: &str| {
-        list.as_array().into_iter().flatten().any(|port| port[key].as_u64() > Some(0))
-    };
-    fixed(&draft.get("container")["portMappings"], "hostPort")
-        || fixed(draft.get("portDefinitions"), "port")
+    draft.ports().any(|port| *port.host_port > 0 || *port.port > 0)
 }
 
 /// An app's id from an image: `registry:5000/team/Web_App:1.2` is `web-app`.
@@ -187,6 +189,9 @@ fn name_of(image: &str) -> String {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use meros_api::workload::Network;
+    use meros_draft::json::items;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -329,7 +334,7 @@ mod tests {
             ("--health-retries 0 x", "/labels/MEROS_IMAGE_HEALTHCHECK", json!("kill=false")),
             ("--no-healthcheck x", "/labels/MEROS_IMAGE_HEALTHCHECK", Value::Null),
             ("--network name=blue,alias=a,alias=b x", "/labels/MEROS_DNS_ALIASES", json!("a,b")),
-            ("--network a,b x", "/networks", json!(["a", "b"].map(networks::named))),
+            ("--network a,b x", "/networks", json!(["a", "b"].map(Network::named))),
             ("--network name=a,name=b,alias=c x", "/networks/0/name", json!("a")),
             ("--network a --network b --network a x", "/networks/1/name", json!("b")),
             (

@@ -41,14 +41,15 @@ pub(super) async fn run(scope: Scope, Flags { ids, by, change }: Flags) -> Resul
         let found = Found::find(&marathon, scope, name).await?;
         found.confirm(name, change.confirmation)?;
         for member in found.members() {
-            if found.kind == Kind::Group && member.definition["labels"][GLOBAL] == "true" {
+            let stored = member.workload()?;
+            if found.kind == Kind::Group && stored.labels().of(GLOBAL) == Some("true") {
                 continue;
             }
             let count = match amount {
                 Amount::To(count) => count,
                 Amount::By(factor) => (member.instances() as f64 * factor).ceil() as u32,
             };
-            if autoscale::is_on(&member.definition)
+            if autoscale::is_on(stored.labels())
                 && ![Amount::To(0), Amount::By(0.0)].contains(&amount)
             {
                 let mistake = autoscale::number_is_managed(&member.id);
@@ -125,7 +126,7 @@ async fn set(change: &Change, wanted: Vec<(Found, u32)>) -> Result<(), Failure> 
     for (pod, count) in pods {
         let mut body = pod.definition.clone();
         body["scaling"] = json!({"kind": "fixed", "instances": count});
-        if count == 0 && autoscale::is_on(&body) {
+        if count == 0 && autoscale::is_on(pod.workload()?.labels()) {
             body["scaling"]["suspend"] = true.into();
         }
         let request = ChangeRequest::for_app(Method::PUT, &pod.id, Some(body));

@@ -68,7 +68,7 @@ fn print_facts(state: &AppState, definition: &Workload, networks: &[&str]) {
     match definition {
         Workload::App(app) => facts::print([
             ("image", app.container.docker.image.to_string()),
-            ("command", app.cmd.get().cloned().unwrap_or_else(|| app.args.join(" "))),
+            ("command", app.cmd.given().cloned().unwrap_or_else(|| app.args.join(" "))),
         ]),
         Workload::Pod(pod) => {
             facts::print(pod.containers.iter().map(|it| ("container", container(it))));
@@ -111,7 +111,7 @@ pub(super) fn restarts(status: &Status) -> Option<String> {
 fn container(container: &PodContainer) -> String {
     let command = &container.exec.command;
     let words =
-        container.image.id.get().into_iter().chain(command.shell.get()).chain(&*command.argv);
+        container.image.id.given().into_iter().chain(command.shell.given()).chain(&*command.argv);
     format!("{}: {}", container.name, Vec::from_iter(words.map(String::as_str)).join(" "))
 }
 

@@ -12,6 +12,7 @@ use meros_cli_shared::cluster::apps::AppState;
 use meros_cli_shared::cluster::demand::Demands;
 use meros_cli_shared::cluster::deployment::{decisions, running, state, updated};
 use meros_cli_shared::cluster::found::Found;
+use meros_cli_shared::cluster::marathon::Info;
 use meros_cli_shared::cluster::pulls::Pulls;
 use meros_cli_shared::cluster::quotas::Quotas;
 use meros_cli_shared::cluster::routes::Routes;
@@ -24,7 +25,7 @@ use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::task;
 use meros_proto::phrase::NOT_LAUNCHED;
-use serde_json::{Value, json};
+use serde_json::json;
 
 const AGENTS_NAMED_MAX: usize = 5;
 /// For members of namespaces, and for agents that can't be reached.
@@ -231,8 +232,7 @@ async fn absent_agents(master: &Api, state: &AppState, definition: &Workload) ->
 
 /// What the master holds or preempts for an app, and of it. Nothing if it doesn't say.
 async fn holds(master: &Api, marathon: &Api, app: &str) -> Vec<String> {
-    let info: Value = marathon.get("/v2/info").await.unwrap_or_default();
-    let Some(framework) = info["frameworkId"].as_str() else { return Vec::new() };
+    let Some(framework) = &Info::ask(marathon).await.framework_id else { return Vec::new() };
     let tasks = format!("{}.instance-", app.trim_start_matches('/').replace('/', "_"));
     let demands = Demands::read(master, framework).await.without_quotas();
     demands.sentences(app, |task| task.starts_with(&tasks))

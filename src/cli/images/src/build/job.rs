@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use meros_api::images::Import;
-use meros_api::jobs::{JobStatus, Run};
+use meros_api::jobs::Run;
+use meros_api::workload;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::session::encoded;
@@ -22,6 +23,7 @@ use meros_proto::image_name::sha256_digits;
 use meros_proto::labels::{BUILD_DESCRIPTION, FILES};
 use meros_sdk::http::Method;
 use meros_volumes::{DRIVER, SentFiles};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Build;
@@ -44,7 +46,7 @@ const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 /// One that the batch framework would accept.
 pub(super) struct Job {
     id: String,
-    definition: Value,
+    definition: workload::Job,
     secrets: StoredSecrets,
 }
 
@@ -63,9 +65,9 @@ impl Job {
         };
         let secrets = StoredSecrets::of(build, cluster, &name)?;
         let mut definition = definition(build, cluster).await?;
-        secrets.add_to(&mut definition["task"])?;
-        let checked =
-            batch.call(Method::POST, "/v1/batch/preview", Some(&with_id(&definition, &id))).await;
+        secrets.add_to(&mut definition.task)?;
+        definition.id.set(&id);
+        let checked = batch.call(Method::POST, "/v1/batch/preview", Some(&json!(definition))).await;
         checked.map_err(|failure| explain_refusal(failure, &definition, &build.tag.namespace))?;
         Ok(Self { id, definition, secrets })
     }
@@ -81,7 +83,7 @@ pub(super) async fn build(
     build.registry.send(&build.context.part).await?;
     let built = async {
         secrets.store(&id).await?;
-        batch.call(Method::PUT, &job_path(&id), Some(&definition)).await?;
+        batch.call(Method::PUT, &job_path(&id), Some(&json!(definition))).await?;
         let ran =
             job::run::start(batch, &Api::master(&cluster.master), &id, &json!({}), false).await;
         ran.map_err(|failure| failure.about(&format!("the build of {} has failed", build.tag)))?;
@@ -95,7 +97,7 @@ pub(super) async fn build(
     built
 }
 
-async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<Value, Failure> {
+async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<workload::Job, Failure> {
     let sources = SentFiles {
         namespace: build.tag.namespace.clone(),
         digest: build.context.part.digest.clone(),
@@ -105,7 +107,7 @@ async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<Value, Failu
     };
     let command = ["sh", "-c", SCRIPT, "build"].map(str::to_owned);
     let known = Vec::from_iter(build.known_layers.iter().map(String::as_str)).join(" ");
-    let mut job = json!({
+    let job = json!({
         "description": format!("{BUILD_DESCRIPTION}{}", build.tag),
         "labels": {FILES: json!([sources]).to_string()},
         "task": {
@@ -125,23 +127,24 @@ async fn definition(build: &Build<'_>, cluster: &Cluster) -> Result<Value, Failu
         },
         "deleteAfterSeconds": KEPT.as_secs(),
     });
+    let mut job = workload::Job::deserialize(job).expect("the fields have these types");
     if build.builder == BuildPolicy::HOST {
         // Another user would need `newuidmap`, and a task with mounts can't run setuid programs.
-        job["task"]["user"] = "root".into();
+        job.task.user.set("root");
         return Ok(job);
     }
-    job["labels"]["MEROS_CONTAINER_SECURITY_OPT"] = format!("seccomp={BUILD_PROFILE}").into();
-    let (task, network) =
-        (&mut job["task"], build.options.build_network.as_deref().unwrap_or("bridge"));
-    task["docker"] = json!({"image": build.builder, "builtIn": true});
-    meros_draft::networks::set_of_job(&mut task["docker"], &[network.to_owned()]);
-    if is_cache_usable(&build.tag.namespace, cluster).await? {
-        let volume = json!({"containerPath": CACHE_PATH, "mode": "RW", "external": {"provider": DRIVER, "name": CACHE_VOLUME}});
-        task["docker"]["volumes"] = meros_draft::named_volumes::for_job(&json!([volume]));
-        task["env"]["CACHE"] = CACHE_PATH.into();
-    } else {
-        task["env"]["CACHE"] = "cache".into();
+    job.labels.put("MEROS_CONTAINER_SECURITY_OPT", Some(&format!("seccomp={BUILD_PROFILE}")));
+    let docker = &mut job.task.docker;
+    docker.image.set(&build.builder);
+    docker.built_in.set(true);
+    docker.network.set(build.options.build_network.as_deref().unwrap_or("bridge"));
+    let has_volume = is_cache_usable(&build.tag.namespace, cluster).await?;
+    if has_volume {
+        let mut volume = workload::Volume::at(CACHE_PATH, false);
+        (volume.external.provider, volume.external.name) = (DRIVER.into(), CACHE_VOLUME.into());
+        docker.volumes.set(meros_draft::named_volumes::for_job(&[volume]));
     }
+    job.task.env.put("CACHE", Some(if has_volume { CACHE_PATH } else { "cache" }));
     Ok(job)
 }
 
@@ -162,14 +165,8 @@ async fn is_cache_usable(namespace: &str, cluster: &Cluster) -> Result<bool, Fai
     Ok(is_usable)
 }
 
-fn with_id(definition: &Value, id: &str) -> Value {
-    let mut named = definition.clone();
-    named["id"] = id.into();
-    named
-}
-
-fn explain_refusal(failure: Failure, job: &Value, namespace: &str) -> Failure {
-    let privilege = if job["task"]["docker"].is_null() { "host" } else { "build" };
+fn explain_refusal(failure: Failure, job: &workload::Job, namespace: &str) -> Failure {
+    let privilege = if job.task.docker.is_given() { "build" } else { "host" };
     failure.about("the build is refused").or_hint(format!(
         "an admin allows it with `meros namespace update {namespace} --allow {privilege}`; --local builds on this machine"
     ))
@@ -182,7 +179,9 @@ async fn take_result(
     job: &str,
 ) -> Result<String, Failure> {
     let lost = || Failure::new("the build's result is gone, with its job or its agent");
-    let last = JobStatus::of(&repeated(async || batch.get(&job_path(job)).await).await?)
+    let last = repeated(async || batch.get::<meros_api::workload::Job>(&job_path(job)).await)
+        .await?
+        .state()
         .last_run
         .ok_or_else(lost)?;
     let run: Run = repeated(async || batch.get(&run_path(last.id)).await).await?;

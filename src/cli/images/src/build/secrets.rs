@@ -4,13 +4,14 @@ use std::fs;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use meros_api::workload::JobTask;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::{Objects, RELEASE_WAIT_MAX};
 use meros_cli_tasks::job::job_path;
 use meros_draft::builds::BuildSecret;
-use meros_draft::{Draft, push, secrets};
+use meros_draft::{Draft, secrets};
 use meros_objects::Spec;
 use meros_objects::kinds::secret::Secret;
 use meros_proto::time::Timestamp;
@@ -56,17 +57,18 @@ impl StoredSecrets {
     }
 
     /// Gives the task their files, and Buildah the options for them.
-    pub(super) fn add_to(&self, task: &mut Value) -> Result<(), Failure> {
-        let mut draft = Draft::of(json!({"container": {"docker": task["docker"]}}));
+    pub(super) fn add_to(&self, task: &mut JobTask) -> Result<(), Failure> {
+        let mut draft = Draft::default();
+        draft.edit("").container.docker.image.set_if_some(task.docker.image.given().cloned());
         for Entry { id, name, .. } in &self.all {
             let file = format!("secret-{id}");
             let mut attachment = secrets::secret(name).map_err(Failure::new)?;
             attachment.target = secrets::Target::File(file.clone());
             attachment.add_to(&mut draft, "--secret");
-            let folder = if task["docker"].is_null() { "" } else { "/run/secrets/" };
-            push(&mut task["args"], format!("--secret=id={id},src={folder}{file}").into());
+            let folder = if draft.has_image() { "/run/secrets/" } else { "" };
+            task.args.push(format!("--secret=id={id},src={folder}{file}"));
         }
-        secrets::move_to_task(&draft.definition(), task);
+        secrets::move_to_task(&draft, task);
         Ok(())
     }
 

@@ -173,9 +173,9 @@ async fn whole_name(master: &str, typed: String, namespace: &str) -> String {
     if typed == frameworks::MARATHON || namespace == meros_objects::DEFAULT_NAMESPACE {
         return typed;
     }
-    let all: Value = Api::master(master).get(frameworks::WITHOUT_TASKS).await.unwrap_or_default();
+    let all = frameworks::Frameworks::without_tasks(&Api::master(master)).await.unwrap_or_default();
     let own = meros_namespaces::framework_name(&typed, namespace);
-    if frameworks::runs(&all, &typed) && !frameworks::runs(&all, &own) { typed } else { own }
+    if all.runs(&typed) && !all.runs(&own) { typed } else { own }
 }
 
 async fn create(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use meros_api::workload::{Pod, Workload};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
@@ -9,9 +10,9 @@ use meros_cli_shared::output::terminal::escape;
 use meros_namespaces::{Namespace, Privilege};
 use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::contents::{Addresses, Contents, items, text};
+use super::contents::{Addresses, Contents};
 use super::left_behind::Surroundings;
 use super::namespaces;
 
@@ -43,7 +44,7 @@ pub(super) async fn create(
     let all = namespaces(addresses.0);
     let existing = all.get(name).await.ok().map(|it| it.spec().unwrap_or_default());
     let mut contents = Contents::of(name, addresses).await?;
-    let mut moved = Vec::from_iter(contents.apps.iter().filter(|it| text(&it.1["role"]) != name));
+    let mut moved = Vec::from_iter(contents.apps.iter().filter(|it| it.role() != name));
     if existing.is_some() && (!spec.adopt || moved.is_empty()) {
         return Err(Failure::new(format!("the namespace {name} exists already"))
             .hint("`meros namespace update` changes it"));
@@ -52,9 +53,8 @@ pub(super) async fn create(
     if spec.adopt {
         contents.failures.pop().map_or(Ok(()), Err)?;
         // Jobs, and apps that have the role already, change their namespace when it is created.
-        let apps = contents.apps.iter().map(|it| &it.1);
-        let changing = apps.chain(&contents.job_definitions).filter(|definition| {
-            existing.is_none() || moved.iter().any(|it| it.1["id"] == definition["id"])
+        let changing = contents.apps.iter().chain(&contents.jobs).filter(|definition| {
+            existing.is_none() || moved.iter().any(|it| it.id() == definition.id())
         });
         held_back = print_left_behind(&addresses.0.master, name, changing.collect()).await?;
         if !held_back.is_empty() && !is_partial && existing.is_none() {
@@ -62,7 +62,7 @@ pub(super) async fn create(
                 "--partly creates {name} and adopts the rest; then do as above, and repeat this command"
             )));
         }
-        moved.retain(|it| !held_back.contains(text(&it.1["id"])));
+        moved.retain(|it| !held_back.contains(it.id()));
         preview(name, existing.as_ref().unwrap_or(spec), &contents, &moved)?;
         confirmation.require(&format!("the members of {name} will own all that has this name"))?;
     } else {
@@ -89,14 +89,9 @@ pub(super) async fn create(
         false => (Method::PUT, format!("/v2/groups/{name}")),
     };
     let mut failed = 0;
-    for (kind, app) in moved {
-        if let Err(failure) = move_app(marathon, kind, app, name).await {
-            errln!(
-                "{} stays in the role {}: {}",
-                text(&app["id"]),
-                text(&app["role"]),
-                failure.what()
-            );
+    for app in moved {
+        if let Err(failure) = move_app(marathon, app, name).await {
+            errln!("{} stays in the role {}: {}", app.id(), app.role(), failure.what());
             failed += 1;
         }
     }
@@ -113,7 +108,7 @@ pub(super) async fn create(
 async fn print_left_behind(
     master: &str,
     name: &str,
-    definitions: Vec<&Value>,
+    definitions: Vec<&Workload>,
 ) -> Result<BTreeSet<String>, Failure> {
     let mut ids = BTreeSet::new();
     if definitions.is_empty() {
@@ -121,7 +116,7 @@ async fn print_left_behind(
     }
     let surroundings = Surroundings::read(master, name).await?;
     for definition in definitions {
-        let (id, lines) = (text(&definition["id"]), surroundings.left_behind(definition));
+        let (id, lines) = (definition.id(), surroundings.left_behind(definition));
         if !lines.is_empty() {
             errln!("{id} needs what stays in the namespace default:");
             lines.iter().for_each(|line| errln!("  {}", escape(line)));
@@ -140,12 +135,11 @@ fn preview(
     name: &str,
     spec: &Namespace,
     contents: &Contents,
-    moved: &[&(&str, Value)],
+    moved: &[&Workload],
 ) -> Result<(), Failure> {
-    for (_, app) in moved {
-        let (id, role) = (text(&app["id"]), text(&app["role"]));
-        let mut volumes = items(&app["container"]["volumes"]).chain(items(&app["volumes"]));
-        if volumes.any(|it| !it["persistent"].is_null()) {
+    for app in moved {
+        let (id, role) = (app.id(), app.role());
+        if app.volumes().iter().any(|it| it.persistent.is_given()) {
             let what = format!(
                 "{id} has persistent volumes in the role {role}, which can't move to {name}"
             );
@@ -155,7 +149,10 @@ fn preview(
         }
         outln!("{id} restarts in the role {name}");
     }
-    contents.jobs.iter().for_each(|id| outln!("job {id} runs in the role {name} from now on"));
+    contents
+        .jobs
+        .iter()
+        .for_each(|job| outln!("job {} runs in the role {name} from now on", job.id()));
     contents.frameworks.iter().for_each(|id| outln!("framework {id} keeps its tasks"));
     if !spec.has(Privilege::Host) {
         outln!("from their next start on, all tasks are restricted, unless --allow says otherwise");
@@ -163,10 +160,13 @@ fn preview(
     Ok(())
 }
 
-async fn move_app(marathon: &Api, kind: &str, app: &Value, role: &str) -> Result<(), Failure> {
-    // A pod can only be replaced.
-    let (method, mut body) =
-        if kind == "pods" { (Method::PUT, app.clone()) } else { (Method::PATCH, json!({})) };
-    body["role"] = role.into();
-    marathon.call(method, &format!("/v2/{kind}{}", text(&app["id"])), Some(&body)).await.map(drop)
+async fn move_app(marathon: &Api, app: &Workload, role: &str) -> Result<(), Failure> {
+    let (method, kind, body) = match app {
+        // A pod can only be replaced.
+        Workload::Pod(pod) => {
+            (Method::PUT, "pods", json!(Pod { role: role.into(), ..*pod.clone() }))
+        }
+        _ => (Method::PATCH, "apps", json!({"role": role})),
+    };
+    marathon.call(method, &format!("/v2/{kind}{}", app.id()), Some(&body)).await.map(drop)
 }

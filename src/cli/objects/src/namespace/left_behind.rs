@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use meros_api::workload::{self, Workload};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::Objects;
-use meros_draft::named_volumes;
+use meros_draft::ordered;
 use meros_objects::kinds::backup::Backup;
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::secret::{Config, Secret};
@@ -12,9 +13,6 @@ use meros_objects::kinds::volume::{Volume, accept_command};
 use meros_objects::{DEFAULT_NAMESPACE, Event, Key, Object, Spec, Table};
 use meros_sdk::http::StatusCode;
 use meros_secrets::Reference;
-use serde_json::Value;
-
-use super::contents::{items, text};
 
 /// The objects of `default` and of the namespace that adopts.
 pub(super) struct Surroundings<'a> {
@@ -39,23 +37,18 @@ impl<'a> Surroundings<'a> {
     }
 
     /// A line for each object that an app, a pod or a job would lose, with what to do about it.
-    pub(super) fn left_behind(&self, definition: &Value) -> BTreeSet<String> {
+    pub(super) fn left_behind(&self, definition: &Workload) -> BTreeSet<String> {
         let mut lines = BTreeSet::new();
         for volume in self.volumes_of(definition) {
             lines.extend(self.volume_left_behind(volume));
             lines.extend(self.backup_left_behind(&volume.key.name));
         }
-        let task = &definition["task"];
-        let of_app = definition["secrets"].as_object().into_iter().flat_map(|all| all.values());
-        let sources = of_app.chain(items(&task["secrets"])).map(|secret| text(&secret["source"]));
-        let values = sources.filter_map(|source| {
+        let values = definition.secrets().into_iter().filter_map(|source| {
             let reference: Reference = source.parse().ok()?;
             let key_in = |namespace| Key::of_reference(&reference, namespace);
             key_in(DEFAULT_NAMESPACE).zip(key_in(self.namespace))
         });
-        let of_app = items(&definition["networks"]).map(|network| &network["name"]);
-        let of_job = items(&task["docker"]["networks"]).chain([&task["docker"]["network"]]);
-        let networks = of_app.chain(of_job).map(text).map(|name| {
+        let networks = definition.networks().into_iter().map(|name| {
             (Key::of::<Network>(DEFAULT_NAMESPACE, name), Key::of::<Network>(self.namespace, name))
         });
         for (old, new) in values.chain(networks) {
@@ -72,16 +65,11 @@ impl<'a> Surroundings<'a> {
     }
 
     /// The volumes of `default` that a definition names, also with the numbers of an ordered app.
-    fn volumes_of(&self, definition: &Value) -> Vec<&Object> {
-        let lists = [
-            &definition["container"]["volumes"],
-            &definition["volumes"],
-            &definition["task"]["docker"]["volumes"],
-        ];
-        let names = Vec::from_iter(lists.into_iter().flat_map(named_volumes::names));
+    fn volumes_of(&self, definition: &Workload) -> Vec<&Object> {
+        let names =
+            Vec::from_iter(definition.volumes().iter().filter_map(workload::Volume::in_cluster));
         let all = self.table.list(Volume::KIND.name, Some(DEFAULT_NAMESPACE)).map(AsRef::as_ref);
-        let is_ordered = !definition["ordered"].is_null()
-            || !definition["labels"][meros_proto::labels::ORDERED].is_null();
+        let is_ordered = ordered::is_on(definition.labels());
         let is_named = |volume: &&Object| {
             let own = &volume.key.name;
             names.iter().any(|name| own == name || (is_ordered && is_numbered(own, name)))
@@ -117,8 +105,8 @@ impl<'a> Surroundings<'a> {
     fn backup_left_behind(&self, volume: &str) -> Option<String> {
         let saving = |namespace| {
             self.table.list(Backup::KIND.name, Some(namespace)).find(|backup| {
-                let mut names = items(&backup.spec["volumes"]).map(text);
-                names.any(|name| name == volume || is_numbered(volume, name))
+                let names = backup.spec().map(|spec: Backup| spec.volumes).unwrap_or_default();
+                names.iter().any(|name| name == volume || is_numbered(volume, name))
             })
         };
         let old = saving(DEFAULT_NAMESPACE).filter(|_| saving(self.namespace).is_none())?;

@@ -193,5 +193,5 @@ pub async fn used(cluster: &Cluster) -> Result<BTreeMap<String, Amounts>, Failur
         let amounts = serde_json::from_value(role["quota"]["consumed"].clone());
         Some((role["name"].as_str()?.to_owned(), amounts.ok()?))
     };
-    Ok(contents::items(&roles["roles"]).filter_map(one).collect())
+    Ok(meros_draft::json::items(&roles["roles"]).filter_map(one).collect())
 }

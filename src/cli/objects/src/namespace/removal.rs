@@ -10,10 +10,13 @@ use meros_cli_shared::output::confirmation::Confirmation;
 use meros_namespaces::Namespace;
 use meros_objects::kinds;
 use meros_proto::error_code::ErrorCode;
+use meros_proto::v1::Resource;
+use meros_proto::v1::master::response::GetAgents;
+use meros_proto::v1::resource::reservation_info::Type as Reserved;
 use meros_sdk::http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::contents::{Addresses, Contents, counted, items, text};
+use super::contents::{Addresses, Contents, counted};
 use super::{change, namespaces};
 
 /// How long its tasks may take to end.
@@ -54,7 +57,8 @@ pub(super) async fn remove(
     let mut contents = Contents::of(name, addresses).await?;
     contents.failures.pop().map_or(Ok(()), Err)?;
     remove_group(&contents, name).await?;
-    remove_jobs(&batch.api(), contents.jobs).await?;
+    remove_jobs(&batch.api(), contents.jobs.iter().map(|job| job.id().to_owned()).collect())
+        .await?;
     for id in contents.frameworks {
         master.operator_call("teardown", json!({"framework_id": {"value": id}})).await?;
     }
@@ -124,20 +128,21 @@ async fn remove_jobs(batch: &Api, mut jobs: Vec<String>) -> Result<(), Failure> 
 
 /// Destroys the volumes in the roles of `name`, and removes one level of its other reservations.
 async fn release(master: &Api, name: &str) -> Result<(), Failure> {
-    let answer = master.call(Method::POST, "/api/v1", Some(&json!({"type": "GET_AGENTS"}))).await?;
-    let is_own = |resource: &&Value| {
-        let last = items(&resource["reservations"]).last();
-        last.is_some_and(|it| {
-            it["type"] == "DYNAMIC" && text(&it["role"]).split('/').next() == Some(name)
+    let GetAgents { agents, .. } = master.operator_query("get_agents", Value::Null).await?;
+    let is_own = |resource: &&Resource| {
+        resource.reservations.last().is_some_and(|it| {
+            it.r#type() == Reserved::Dynamic && it.role().split('/').next() == Some(name)
         })
     };
-    for agent in items(&answer["get_agents"]["agents"]) {
-        for resource in items(&agent["total_resources"]).filter(is_own) {
-            let (call, field) = match resource["disk"]["persistence"].is_null() {
-                true => ("unreserve_resources", "resources"),
-                false => ("destroy_volumes", "volumes"),
-            };
-            let message = json!({"agent_id": agent["agent_info"]["id"], field: [resource]});
+    for agent in agents {
+        let id = agent.agent_info.unwrap_or_default().id.unwrap_or_default();
+        for resource in agent.total_resources.iter().filter(is_own) {
+            let (call, field) =
+                match resource.disk.as_ref().is_some_and(|it| it.persistence.is_some()) {
+                    true => ("destroy_volumes", "volumes"),
+                    false => ("unreserve_resources", "resources"),
+                };
+            let message = json!({"agent_id": id, field: [resource]});
             // Marathon releases its own at the same time. What stays is tried again, and named at the end.
             let _ = master.operator_call(call, message).await;
         }

@@ -294,6 +294,16 @@ impl Api {
         self.call(Method::POST, "/api/v1", Some(&call)).await
     }
 
+    /// The same for a call that has an answer, which is the message of that name.
+    pub async fn operator_query<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        message: Value,
+    ) -> Result<T, Failure> {
+        T::deserialize(&self.operator_call(name, message).await?[name])
+            .map_err(|error| Failure::new(format!("unexpected answer of {}: {error}", self.role)))
+    }
+
     /// Sends a request, and returns the body as it is.
     pub async fn bytes(&self, method: Method, path: &str) -> Result<Vec<u8>, Failure> {
         self.send(method, path, None).await.map(|answer| answer.body.to_vec())

@@ -6,9 +6,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use meros_draft::json::{items, text};
 use meros_runtime::host_name::{MASTER_PORT, with_port};
-use serde_json::Value;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
@@ -16,7 +14,8 @@ use super::api::Api;
 use super::credential::Credential;
 use super::servers::is_loopback;
 use super::session::encoded;
-use crate::cluster::frameworks::{BATCH, WITHOUT_TASKS};
+use crate::cluster::frameworks::{BATCH, Frameworks, WITHOUT_TASKS};
+use crate::cluster::marathon::{Config, INFO, Info};
 
 /// Long enough to pass over a silent master.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,12 +52,13 @@ impl MastersOfMarathon {
             return Some(fronts.join(","));
         }
         let marathon = Api::marathon(&self.marathon);
-        let info: Value = marathon.get("/v2/info").await.ok()?;
-        let named = named_masters(&info, &marathon.address(), Credential::chosen().is_some());
+        let info: Info = marathon.get(INFO).await.ok()?;
+        let named =
+            named_masters(&info.config, &marathon.address(), Credential::chosen().is_some());
         if named.is_empty() || named.contains(&format!("http://{}", self.default)) {
             return None;
         }
-        let (named, framework) = (named.join(","), text(&info["frameworkId"]));
+        let (named, framework) = (named.join(","), &info.framework_id.unwrap_or_default());
         // The default address may be a tunnel to masters that can't be reached otherwise.
         let prefers_default =
             !may_know(&named, framework).await && may_know(&self.default, framework).await;
@@ -77,14 +77,17 @@ pub(super) enum BatchLocation {
 impl BatchLocation {
     pub(super) async fn ask(masters: &str) -> Self {
         let Ok(Ok(all)) =
-            timeout(PROBE_TIMEOUT, Api::master(masters).get::<Value>(WITHOUT_TASKS)).await
+            timeout(PROBE_TIMEOUT, Frameworks::without_tasks(&Api::master(masters))).await
         else {
             return Self::Unknown;
         };
-        let Some(batch) = items(&all["frameworks"]).find(|it| it["name"] == BATCH) else {
+        let Some(batch) = all.frameworks.iter().find(|it| it.name == BATCH) else {
             return Self::Nowhere;
         };
-        let url = reachable_url(text(&batch["webui_url"]), masters, Credential::chosen().is_some());
+        let url = batch
+            .webui_url
+            .as_ref()
+            .and_then(|url| reachable_url(url, masters, Credential::chosen().is_some()));
         let Some(url) = url else { return Self::Unknown };
         match timeout(PROBE_TIMEOUT, Api::batch(&url).release()).await {
             Ok(Some(_)) => Self::At(url),
@@ -96,19 +99,21 @@ impl BatchLocation {
 /// Whether masters answer at `address`, and don't turn out to be those of another cluster.
 async fn may_know(address: &str, framework: &str) -> bool {
     let path = format!("{WITHOUT_TASKS}&framework_id={}", encoded(framework));
-    match timeout(PROBE_TIMEOUT, Api::master(address).without_learning().get::<Value>(&path)).await
+    match timeout(PROBE_TIMEOUT, Api::master(address).without_learning().get::<Frameworks>(&path))
+        .await
     {
-        Ok(Ok(all)) => items(&all["frameworks"]).any(|it| it["id"] == framework),
+        Ok(Ok(all)) => all.has(framework),
         Ok(Err(failure)) => failure.is_answer(),
         Err(_) => false,
     }
 }
 
-/// The URLs of the masters in the answer to `/v2/info` of the Marathon at `source`, the leader first.
-fn named_masters(info: &Value, source: &str, has_credential: bool) -> Vec<String> {
-    let config = &info["marathon_config"];
-    let configured = Some(text(&config["master"])).filter(|it| !it.starts_with("zk://"));
-    let all = [text(&config["mesos_leader_ui_url"])]
+/// The URLs of the masters in the settings of the Marathon at `source`, the leader first.
+fn named_masters(config: &Config, source: &str, has_credential: bool) -> Vec<String> {
+    let configured = config.master.as_ref().filter(|it| !it.starts_with("zk://"));
+    let all = config
+        .mesos_leader_ui_url
+        .as_deref()
         .into_iter()
         .chain(configured.into_iter().flat_map(|it| it.split(',')));
     let mut urls = Vec::new();
@@ -142,8 +147,6 @@ fn reachable_url(address: &str, source: &str, has_credential: bool) -> Option<St
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -156,8 +159,9 @@ mod tests {
             ("https://a:5050", "b:5050", "https://m:8443", true, "https://a:5050"),
             ("", "", "m:8080", false, ""),
         ] {
-            let config = json!({"mesos_leader_ui_url": leader, "master": configured});
-            let named = named_masters(&json!({"marathon_config": config}), source, has_credential);
+            let (mesos_leader_ui_url, master) = (Some(leader.into()), Some(configured.into()));
+            let config = Config { mesos_leader_ui_url, master, ..Config::default() };
+            let named = named_masters(&config, source, has_credential);
             assert_eq!(named.join(" "), expected);
         }
     }

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use meros_draft::json::{items, text};
 use meros_proto::ids::ContainerId;
-use serde_json::Value;
+use serde::Deserialize;
 
 use super::agents::{Agent, Agents, State};
 use super::containers::container_of;
@@ -13,6 +12,7 @@ use super::target::Target;
 use super::tasks::Task;
 use crate::client::api::Api;
 use crate::client::session::encoded;
+use crate::client::with_json::WithJson;
 use crate::failure::Failure;
 
 pub const AGENTS_AT_ONCE: usize = 256;
@@ -22,13 +22,31 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// An agent's outermost containers of executors, and those that were launched through its API.
 pub const WITH_LAUNCHED: &str = "/containers?show_launched=true";
 
+/// A container in an agent's `/containers`.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Entry {
+    pub container_id: String,
+    pub framework_id: Option<String>,
+    pub executor_id: Option<String>,
+    pub user: Option<String>,
+    /// When it was started, or has ended.
+    pub since: Option<f64>,
+    pub termination: Option<Termination>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+pub struct Termination {
+    pub exit_status: Option<i64>,
+    pub message: Option<String>,
+}
+
 pub struct Located {
     pub agent: Agent,
     pub id: ContainerId,
-    /// Its entry in the agent's `/containers`.
-    pub entry: Value,
+    pub entry: WithJson<Entry>,
     /// That of its outermost container.
-    pub root: Value,
+    pub root: Entry,
 }
 
 impl Located {
@@ -67,20 +85,22 @@ impl Located {
     async fn on(agent: Agent, id: &ContainerId) -> Option<Self> {
         let (api, root) = (agent.api(), id.root());
         let path = format!("{WITH_LAUNCHED}&container_id={}", encoded(root.as_str()));
-        let all: Value = tokio::time::timeout(ANSWER_TIMEOUT, api.get(&path)).await.ok()?.ok()?;
+        let all: Vec<WithJson<Entry>> =
+            tokio::time::timeout(ANSWER_TIMEOUT, api.get(&path)).await.ok()?.ok()?;
         let entry =
-            |id: &ContainerId| items(&all).find(|it| it["container_id"] == id.as_str()).cloned();
-        Some(Self { entry: entry(id)?, root: entry(&root)?, id: id.clone(), agent })
+            |id: &ContainerId| all.iter().find(|it| it.container_id == id.as_str()).cloned();
+        Some(Self { entry: entry(id)?, root: entry(&root)?.typed, id: id.clone(), agent })
     }
 
     pub fn has_ended(&self) -> bool {
-        self.entry["termination"].is_object()
+        self.entry.termination.is_some()
     }
 
     /// Its path for the agent's API.
     pub fn sandbox(&self) -> String {
-        let (framework, nested) = (text(&self.root["framework_id"]), self.id.nested_path());
-        match self.root["executor_id"].as_str() {
+        let (framework, nested) =
+            (self.root.framework_id.as_deref().unwrap_or_default(), self.id.nested_path());
+        match &self.root.executor_id {
             Some(executor) => format!("/framework/{framework}/executor/{executor}/latest{nested}"),
             None => format!("/containers/{}{nested}", self.id.root()),
         }

@@ -1,43 +1,64 @@
-//! The reserved resources and persistent volumes in an agent's object of `/slaves`.
+//! The reserved resources and persistent volumes of agents.
 
-use meros_draft::json::{items, text};
-use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+use meros_proto::v1::Resource;
+use meros_proto::v1::resource::DiskInfo;
+use serde::Deserialize;
+
+/// An agent in the answer to `/slaves`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Reservations {
+    pub id: String,
+    pub hostname: String,
+    #[serde(rename = "reserved_resources_full")]
+    pub by_role: BTreeMap<String, Vec<Resource>>,
+}
+
+/// The answer to `/slaves`.
+#[derive(Deserialize)]
+pub struct OfAgents<T = Reservations> {
+    pub slaves: Vec<T>,
+}
+
+impl Reservations {
+    pub fn all(&self) -> impl Iterator<Item = &Resource> {
+        self.by_role.values().flatten()
+    }
+
+    pub fn volumes(&self) -> impl Iterator<Item = &Resource> {
+        self.all().filter(|it| !name(it).is_empty())
+    }
+}
 
 /// What a resource is once its volume is destroyed.
-pub fn without_volume(resource: &Value) -> Value {
+pub fn without_volume(resource: &Resource) -> Resource {
     let mut plain = resource.clone();
-    match resource["disk"].get("source") {
-        Some(source) => plain["disk"] = json!({"source": source}),
-        None => drop(plain.as_object_mut().and_then(|it| it.remove("disk"))),
-    }
+    let source = plain.disk.take().and_then(|disk| disk.source);
+    plain.disk = source.map(|source| DiskInfo { source: Some(source), ..DiskInfo::default() });
     plain
 }
 
 /// Endpoints show a reservation in its old form too, which a request must not have beside the new one.
-pub fn as_request(resource: &Value) -> Value {
-    let mut resource = resource.clone();
-    if let Some(fields) = resource.as_object_mut().filter(|it| it.contains_key("reservations")) {
-        fields.retain(|key, _| key != "role" && key != "reservation");
+pub fn as_request(resource: &Resource) -> Resource {
+    match resource.reservations.is_empty() {
+        true => resource.clone(),
+        false => Resource { role: None, reservation: None, ..resource.clone() },
     }
-    resource
 }
 
-/// The volumes in an agent's object of `/slaves`.
-pub fn all(agent: &Value) -> impl Iterator<Item = &Value> {
-    reserved(agent).filter(|it| !name(it).is_empty())
+/// Empty for a resource that is no volume.
+pub fn name(volume: &Resource) -> &str {
+    volume.disk.as_ref().and_then(|disk| disk.persistence.as_ref()).map_or("", |it| it.id())
 }
 
-/// All of its reserved resources.
-pub fn reserved(agent: &Value) -> impl Iterator<Item = &Value> {
-    let by_role = agent["reserved_resources_full"].as_object();
-    by_role.into_iter().flat_map(|roles| roles.values()).flat_map(items)
-}
-
-pub fn name(volume: &Value) -> &str {
-    text(&volume["disk"]["persistence"]["id"])
+/// Where tasks find it.
+pub fn path(volume: &Resource) -> &str {
+    volume.disk.as_ref().and_then(|disk| disk.volume.as_ref()).map_or("", |it| it.container_path())
 }
 
 /// In MiB.
-pub fn size(volume: &Value) -> f64 {
-    volume["scalar"]["value"].as_f64().unwrap_or_default()
+pub fn size(volume: &Resource) -> f64 {
+    volume.scalar.unwrap_or_default().value()
 }

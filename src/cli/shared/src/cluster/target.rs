@@ -2,8 +2,6 @@
 //!
 //! It asks only the master. The ids of tasks tell the app or the job that they belong to.
 
-use serde_json::Value;
-
 use super::agents::Agents;
 use super::containers::container_of;
 use super::frameworks;
@@ -45,9 +43,9 @@ impl Target {
         if let Some(found) = Self::among(tasks, wanted) {
             return Ok(found);
         }
-        let all: Value = master.get(frameworks::WITHOUT_TASKS).await.unwrap_or_default();
-        if let Some(id) = frameworks::named(&all, wanted).and_then(|it| it["id"].as_str()) {
-            return Ok(Self::Framework(id.to_owned()));
+        let all = frameworks::Frameworks::without_tasks(master).await.unwrap_or_default();
+        if let Some(framework) = all.named(wanted) {
+            return Ok(Self::Framework(framework.id.clone()));
         }
         let mut what = format!("no task id contains {wanted:?}");
         if Agents::of(master).await.is_ok_and(|it| it.are_some_away()) {

@@ -1,11 +1,7 @@
 //! The tasks that have one name in a framework other than Marathon and the batch framework, and wait or fail.
 
-use meros_draft::json::items;
-use serde::Deserialize;
-use serde_json::Value;
-
 use super::demand::Demands;
-use super::frameworks::Framework;
+use super::frameworks::{Framework, Frameworks};
 use crate::client::api::Api;
 
 /// Each is asked for its demands, so a command looks at no more.
@@ -19,16 +15,20 @@ pub struct Outside {
 }
 
 impl Outside {
-    /// Those in the master's answer to `/frameworks` or `/state-summary` that the current namespace has.
-    pub async fn all(master: &Api, frameworks: &Value) -> Vec<Self> {
+    /// Those among `frameworks` that the current namespace has.
+    pub async fn all(master: &Api, frameworks: &Frameworks) -> Vec<Self> {
         let is_own =
             |it: &Framework| ["marathon", "batch"].iter().any(|own| it.name.starts_with(own));
-        let all = items(&frameworks["frameworks"]).filter_map(|it| Framework::deserialize(it).ok());
+        let all = frameworks.frameworks.iter().map(|it| &it.typed);
         let mut found = Vec::new();
         for Framework { id, name, .. } in
             all.filter(|it| !is_own(it) && it.is_listed()).take(FRAMEWORKS_MAX)
         {
-            found.push(Self { demands: Demands::read(master, &id).await, id, name });
+            found.push(Self {
+                demands: Demands::read(master, id).await,
+                id: id.clone(),
+                name: name.clone(),
+            });
         }
         found
     }

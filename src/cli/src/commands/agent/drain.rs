@@ -244,7 +244,7 @@ async fn confirm_data_loss(
 ) -> Result<(), Failure> {
     volume::confirm_leaving(master, &agent.id, confirmation).await?;
     let details = super::details(master, agent).await?;
-    let volumes = Vec::from_iter(reservations::all(&details).map(reservations::name));
+    let volumes = Vec::from_iter(details.volumes().map(reservations::name));
     if volumes.is_empty() {
         return Ok(());
     }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use meros_api::agents::SetLabels;
 use meros_cli_objects::volume;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::with_json::WithJson;
 use meros_cli_shared::cluster::agents::{Agent, Agents, State, naming};
 use meros_cli_shared::cluster::reservations;
+use meros_cli_shared::cluster::reservations::{OfAgents, Reservations};
 use meros_cli_shared::cluster::which::{self, Which};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
@@ -165,7 +167,7 @@ pub(super) async fn confirm_removal(
 ) -> Result<(), Failure> {
     let (title, state) = (agent.title(), agent.state());
     let details = details(master, agent).await?;
-    let volumes = Vec::from_iter(reservations::all(&details).map(reservations::name)).join(", ");
+    let volumes = Vec::from_iter(details.volumes().map(reservations::name)).join(", ");
     if agent.has_tasks() {
         let concern = format!("this ends all tasks of agent {title} at once, which is {state}");
         let hint = format!("{drain} moves them first; --yes confirms");
@@ -175,7 +177,7 @@ pub(super) async fn confirm_removal(
         let concern =
             format!("this gives up the data in the persistent volumes of {title}: {volumes}");
         confirmation.require(&concern)?;
-    } else if details.is_null() {
+    } else if details.json.is_null() {
         let concern = format!("this gives up any persistent volumes of {title}, which is {state}");
         confirmation.ask_or_warn(&concern)?;
     }
@@ -206,7 +208,7 @@ async fn prune(which: Which, keep: &[String]) -> Result<(), Failure> {
 }
 
 /// The agent's object in `/slaves`, with each of its resources. Null if it isn't registered.
-async fn details(master: &Api, agent: &Agent) -> Result<Value, Failure> {
-    let mut answer: Value = master.get(&format!("/slaves?slave_id={}", agent.id)).await?;
-    Ok(answer.pointer_mut("/slaves/0").map(Value::take).unwrap_or_default())
+async fn details(master: &Api, agent: &Agent) -> Result<WithJson<Reservations>, Failure> {
+    let OfAgents { mut slaves } = master.get(&format!("/slaves?slave_id={}", agent.id)).await?;
+    Ok(slaves.pop().unwrap_or_default())
 }

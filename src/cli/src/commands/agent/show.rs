@@ -9,7 +9,6 @@ use meros_cli_shared::output::facts;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::{age, number};
 use meros_cli_tasks::task::list::View;
-use meros_draft::json::text;
 use meros_proto::time::Timestamp;
 use serde_json::json;
 
@@ -21,7 +20,7 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
     let (details, state) = (super::details(&master, agent).await?, agent.state());
     if listing.format.is_data() {
         let absent = json!({"id": agent.id, "state": state.to_string()});
-        listing.format.print(if details.is_null() { &absent } else { &details });
+        listing.format.print(if details.json.is_null() { &absent } else { &details.json });
         return Ok(());
     }
     let lost =
@@ -36,7 +35,7 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
         ),
         ("lost", lost.unwrap_or_default()),
     ]);
-    if details.is_null() {
+    if details.json.is_null() {
         return Ok(());
     }
     let release = releases(vec![agent.api()]).await.concat();
@@ -55,9 +54,8 @@ pub(crate) async fn run(agent: &Agent, listing: &Listing) -> Result<(), Failure>
         let [cpus, mem, disk] = [held.cpus, held.mem, held.disk].map(number);
         ("reserved", format!("for {role}: {cpus} cpus, {mem} MiB memory, {disk} MiB disk"))
     }));
-    facts::print(reservations::all(&details).map(|it| {
-        let (size, path) =
-            (number(reservations::size(it)), text(&it["disk"]["volume"]["container_path"]));
+    facts::print(details.volumes().map(|it| {
+        let (size, path) = (number(reservations::size(it)), reservations::path(it));
         ("volume", format!("{}: {size} MiB at {path}", reservations::name(it)))
     }));
     let named = meros_cli_objects::volume::on_agent(&master, &agent.id).await;

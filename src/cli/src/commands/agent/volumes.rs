@@ -1,12 +1,15 @@
 //! Persistent volumes that an operator creates on an agent's reserved disk, for any framework of the role.
 
-use meros_cli_shared::cluster::reservations::{all, as_request, name, size, without_volume};
+use meros_cli_shared::cluster::reservations::{as_request, name, size, without_volume};
 use meros_cli_shared::cluster::which::Which;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::numbers::number;
 use meros_cli_shared::output::terminal::escape;
-use meros_draft::json::items;
 use meros_draft::units;
+use meros_proto::v1::Resource;
+use meros_proto::v1::resource::disk_info::Persistence;
+use meros_proto::v1::value::Scalar;
+use meros_proto::v1::volume::Mode;
 use serde_json::{Value, json};
 
 #[derive(Debug, clap::Subcommand)]
@@ -57,7 +60,7 @@ pub(super) async fn run(verb: Verb) -> Result<(), Failure> {
     let agent = volume.which.find(&master).await?;
     let details = super::details(&master, &agent).await?;
     let existing = || {
-        let found = all(&details).find(|it| name(it) == volume.name);
+        let found = details.volumes().find(|it| name(it) == volume.name);
         found.map(as_request).ok_or_else(|| {
             Failure::new(format!("agent {} has no volume {}", agent.title(), volume.name))
                 .hint(format!("`meros agent show {}` lists its volumes", agent.id))
@@ -65,9 +68,9 @@ pub(super) async fn run(verb: Verb) -> Result<(), Failure> {
     };
     let (call, mut message, done) = match &verb {
         Verb::CreateVolume { role, size: wanted, path, principal, .. } => {
-            let mut reserved = items(&details["reserved_resources_full"][role]);
+            let mut reserved = details.by_role.get(role).into_iter().flatten();
             let free = reserved
-                .find(|it| it["name"] == "disk" && name(it).is_empty() && size(it) >= *wanted);
+                .find(|it| it.name() == "disk" && name(it).is_empty() && size(it) >= *wanted);
             let mut disk = free.map(as_request).ok_or_else(|| {
                 Failure::new(format!(
                     "role {role} has no {} MiB of reserved disk left there",
@@ -75,14 +78,17 @@ pub(super) async fn run(verb: Verb) -> Result<(), Failure> {
                 ))
                 .hint("`meros agent reserve` reserves it")
             })?;
-            disk["scalar"] = json!({"value": wanted});
+            disk.scalar = Some(Scalar { value: Some(*wanted) });
             let principal = super::reserve::principal(&master, principal.as_ref()).await;
-            disk["disk"]["persistence"] = json!({"id": volume.name, "principal": principal});
+            let info = disk.disk.get_or_insert_default();
+            info.persistence = Some(Persistence { id: Some(volume.name.clone()), principal });
             let path = path.as_ref().unwrap_or(&volume.name);
-            disk["disk"]["volume"] = json!({"container_path": path, "mode": "RW"});
+            let mount = info.volume.insert(Default::default());
+            mount.container_path = Some(path.clone());
+            mount.set_mode(Mode::Rw);
             ("create_volumes", json!({"volumes": [disk]}), "created")
         }
-        Verb::ResizeVolume { size: wanted, .. } => match resizing(existing()?, *wanted) {
+        Verb::ResizeVolume { size: wanted, .. } => match resizing(&existing()?, *wanted) {
             Some((call, message)) => (call, message, "resized"),
             None => {
                 outln!("volume {} has that size", escape(&volume.name));
@@ -104,14 +110,13 @@ pub(super) async fn run(verb: Verb) -> Result<(), Failure> {
     Ok(())
 }
 
-fn resizing(volume: Value, wanted: f64) -> Option<(&'static str, Value)> {
-    let difference = json!({"value": (wanted - size(&volume)).abs()});
-    if wanted <= size(&volume) {
-        let is_smaller = wanted < size(&volume);
+fn resizing(volume: &Resource, wanted: f64) -> Option<(&'static str, Value)> {
+    let difference = Scalar { value: Some((wanted - size(volume)).abs()) };
+    if wanted <= size(volume) {
+        let is_smaller = wanted < size(volume);
         return is_smaller
             .then(|| ("shrink_volume", json!({"volume": volume, "subtract": difference})));
     }
-    let mut addition = without_volume(&volume);
-    addition["scalar"] = difference;
+    let addition = Resource { scalar: Some(difference), ..without_volume(volume) };
     Some(("grow_volume", json!({"volume": volume, "addition": addition})))
 }

@@ -24,6 +24,7 @@ use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::format::Format;
+use meros_cli_shared::output::terminal::escape;
 use meros_cli_shared::output::warnings;
 use meros_sdk::http::StatusCode;
 use serde_json::json;
@@ -103,17 +104,15 @@ struct Plan<'a> {
 pub(crate) async fn run(Flags { source, dry_run, mut change }: Flags) -> Result<(), Failure> {
     change.is_of_files = true;
     let plan = Plan::make(&source, &change).await?;
-    print(&plan.changes(), change.format, dry_run);
-    plan.tell_of_hidden_values();
+    plan.print(dry_run);
     if dry_run { Ok(()) } else { plan.carry_out().await }
 }
 
 pub(crate) async fn diff(DiffFlags { source, cluster, format }: DiffFlags) -> Result<(), Failure> {
     let change = Change::with_defaults(cluster, format);
-    let changes =
-        Plan::make(&source, &change).await.map_err(|it| it.exit_code(EXIT_TROUBLE))?.changes();
-    print(&changes, format, false);
-    match changes.is_empty() {
+    let plan = Plan::make(&source, &change).await.map_err(|it| it.exit_code(EXIT_TROUBLE))?;
+    plan.print(false);
+    match plan.changes().is_empty() {
         true => Ok(()),
         false => Err(Failure::new("the cluster differs from the files")),
     }
@@ -199,11 +198,22 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn tell_of_hidden_values(&self) {
-        if self.objects.iter().any(Planned::is_sent_uncompared) {
-            errln!(
-                "the files' secrets and credentials can't be compared, and are sent in any case"
+    fn print(&self, dry_run: bool) {
+        let (changes, format) = (self.changes(), self.change.format);
+        let hidden = self.objects.iter().filter(|it| it.is_sent_uncompared());
+        let hidden = Vec::from_iter(hidden.map(|it| objects::title(&it.key)));
+        let names = escape(&hidden.join(", ")).into_owned();
+        if format.is_data() {
+            format.print(&json!({"changes": changes, "uncompared": hidden}));
+        } else if hidden.is_empty() {
+            apply::print(&changes, dry_run);
+        } else if changes.is_empty() {
+            outln!(
+                "no differences, except perhaps in hidden values, which `apply` always sends: {names}"
             );
+        } else {
+            apply::print(&changes, dry_run);
+            outln!("hidden values may differ too, and `apply` always sends them: {names}");
         }
     }
 

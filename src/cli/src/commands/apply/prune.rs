@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use meros_api::previews;
+use meros_api::workload::Workload;
 use meros_cli_apps::app::change::Change;
 use meros_cli_apps::app::{apply, removal};
 use meros_cli_shared::client::api::Api;
@@ -18,6 +19,7 @@ use meros_objects::Spec;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::volume::Volume;
 use meros_sdk::http::Method;
+use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -158,6 +160,7 @@ fn has_data(item: &Item, definition: &Value) -> bool {
         Item::Object(key) => key.kind == Volume::KIND.name,
         _ => items(definition)
             .chain([definition])
-            .any(|it| !removal::persistent_volumes(it).is_empty()),
+            .filter_map(|it| Workload::deserialize(it).ok())
+            .any(|it| !removal::persistent_volumes(&it).is_empty()),
     }
 }

@@ -117,7 +117,7 @@ pub(crate) async fn services(
 ) -> Result<Vec<Value>, Failure> {
     let mut running = Running::read(cluster, batch, id).await?;
     running.missed_jobs(cluster).await.map_or(Ok(()), Err)?;
-    Ok(running.apps().chain(running.jobs.own()).cloned().collect())
+    Ok(running.definitions())
 }
 
 /// Its named volumes stay, since only its files say which are its own.

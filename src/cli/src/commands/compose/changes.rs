@@ -4,22 +4,22 @@
 //! that.
 
 use meros_api::previews;
+use meros_api::workload::{App, Workload};
 use meros_cli_apps::app::change::{Change, ChangeRequest};
 use meros_cli_apps::app::{self, apply, removal};
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::apps::completed;
 use meros_cli_shared::cluster::found::Found;
 use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::failure::Failure;
-use meros_draft::json::{items, text};
-use meros_draft::{has_persistent_volume, named_volumes};
+use meros_compose::plan::{Removal, Wait, service_of};
+use meros_draft::named_volumes;
 use meros_objects::Key;
 use meros_sdk::http::Method;
 use meros_secrets::Reference;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::jobs::{Runner, Wait};
-use super::running::{Running, service_of};
+use super::jobs::Runner;
+use super::running::Running;
 use super::values;
 
 /// Longer lines of a difference are cut: they hold whole configs.
@@ -39,14 +39,6 @@ pub(super) struct ChangeFlags {
     pub(super) change: Change,
 }
 
-/// An app or a job that is no longer wanted.
-pub(super) struct Removal<'a> {
-    id: &'a str,
-    job: Option<&'a Value>,
-    /// It is scaled to 0 instead.
-    keeps_data: bool,
-}
-
 /// Replaces the tasks of the apps, those that others depend on first. What has ended runs again only if it is among `names`.
 pub(super) async fn restart(
     running: &Running,
@@ -55,20 +47,21 @@ pub(super) async fn restart(
     change: Change,
 ) -> Result<(), Failure> {
     let is_named = !names.is_empty();
-    let mut open =
-        Vec::from_iter(running.apps().filter(|app| is_named || app["instances"] != completed(app)));
+    let mut open = Vec::from_iter(
+        running.apps().filter(|app| is_named || *app.instances != *app.tasks_completed),
+    );
     if open.is_empty() && !is_named {
         return Err(Failure::new(format!("{} has no running services", running.id))
             .hint("`meros compose up` starts them"));
     }
     while !open.is_empty() {
-        let is_free = |app: &&Value| {
-            items(&app["dependencies"]).all(|id| open.iter().all(|it| it["id"] != *id))
-        };
-        let id = text(&open.remove(open.iter().position(is_free).unwrap_or(0))["id"]);
-        restart_app(&change, id).await?;
+        let is_free = |app: &&App| open.iter().all(|other| !app.dependencies.contains(&other.id));
+        let app = open.remove(open.iter().position(is_free).unwrap_or(0));
+        restart_app(&change, &app.id).await?;
     }
-    for job in running.jobs.own().filter(|job| names.iter().any(|it| service_of(job) == Some(it))) {
+    for job in
+        running.own_jobs().filter(|job| names.iter().any(|it| service_of(&job.labels) == Some(it)))
+    {
         Runner { batch, change: &change }.run(job, wait(&change)).await?;
     }
     Ok(())
@@ -84,7 +77,7 @@ pub(super) async fn restart_app(change: &Change, id: &str) -> Result<(), Failure
 /// Ends the tasks of apps and jobs, and keeps their definitions and volumes.
 pub(super) async fn stop(running: &Running, batch: &Api, change: Change) -> Result<(), Failure> {
     let apps = deployed_apps(running)?;
-    for job in running.jobs.own() {
+    for job in running.own_jobs() {
         Runner { batch, change: &change }.stop(job).await?;
     }
     let change = removal::unlocking(change, &Vec::from_iter(apps.iter().map(|it| &*it.id))).await;
@@ -97,11 +90,11 @@ pub(super) async fn start(running: &Running, change: &Change) -> Result<(), Fail
 }
 
 fn deployed_apps(running: &Running) -> Result<Vec<Found>, Failure> {
-    if running.apps().chain(running.jobs.own()).next().is_none() {
+    if running.members().next().is_none() {
         return Err(Failure::new(format!("{} has no services", running.id))
             .hint("`meros compose up` creates them"));
     }
-    Ok(running.apps().map(|app| Found::of(Kind::App, app.clone())).collect())
+    Ok(running.apps().map(|app| Found::of(Kind::App, json!(app))).collect())
 }
 
 fn wait(change: &Change) -> Wait {
@@ -133,10 +126,9 @@ async fn remove_values(running: &Running, flags: &ChangeFlags) -> Result<(), Fai
         Err(_) if !running.uses_secrets() && !running.uses_networks() => return Ok(()),
         own => own?,
     };
-    let kept =
-        running.apps().filter(|it| !flags.volumes && has_persistent_volume(&it["container"]));
-    let sources = kept.filter_map(|it| it["secrets"].as_object()).flat_map(|it| it.values());
-    for reference in sources.filter_map(|it| text(&it["source"]).parse::<Reference>().ok()) {
+    let kept = running.members().filter(|member| Removal::of(member, flags.volumes).keeps_data);
+    for reference in kept.flat_map(Workload::secrets).filter_map(|it| it.parse::<Reference>().ok())
+    {
         own.retain(|(_, it)| {
             Key::of_reference(&reference, &it.key.namespace).as_ref() != Some(&it.key)
         });
@@ -148,8 +140,9 @@ async fn remove_values(running: &Running, flags: &ChangeFlags) -> Result<(), Fai
 }
 
 async fn remove_all(running: &Running, batch: &Api, flags: &ChangeFlags) -> Result<(), Failure> {
-    let Running { id, group, jobs } = running;
-    let removals = flags.removals(jobs.own().chain(running.apps()));
+    let id = &running.id;
+    let removals =
+        Vec::from_iter(running.members().map(|member| Removal::of(member, flags.volumes)));
     if removals.is_empty() && !flags.change.format.is_data() {
         outln!("{id} has {}", batch.none_of("services"));
         return Ok(());
@@ -163,33 +156,20 @@ async fn remove_all(running: &Running, batch: &Api, flags: &ChangeFlags) -> Resu
     if flags.dry_run {
         return Ok(());
     }
-    let (jobs, removals) = removals.split_at(jobs.own().count());
+    let (jobs, removals) = removals.split_at(running.own_jobs().count());
     flags.remove(batch, jobs).await?;
-    let members: usize = ["apps", "pods", "groups"].iter().map(|it| items(&group[it]).len()).sum();
-    if removals.iter().filter(|it| !it.keeps_data).count() < members.max(1)
-        || group["enforceRole"] == true
+    let apps = running.all.iter().filter_map(Workload::as_app).count();
+    if removals.iter().filter(|it| !it.keeps_data).count() < apps.max(1) || running.is_group_shared
     {
         return flags.remove(batch, removals).await;
     }
-    let apps = removals.iter().map(|it| it.id.to_owned()).collect();
+    let apps = removals.iter().map(|it| it.member.id().to_owned()).collect();
     let request = ChangeRequest::for_app(Method::DELETE, id, None);
     let request = ChangeRequest { path: format!("/v2/groups{id}"), apps, ..request };
     flags.unlocking(removals).await.make(request).await
 }
 
 impl ChangeFlags {
-    pub(super) fn removals<'a>(
-        &self,
-        members: impl Iterator<Item = &'a Value>,
-    ) -> Vec<Removal<'a>> {
-        let removal = |member: &'a Value| Removal {
-            id: text(&member["id"]),
-            job: member["task"].is_object().then_some(member),
-            keeps_data: !self.volumes && has_persistent_volume(&member["container"]),
-        };
-        members.map(removal).collect()
-    }
-
     /// Returns what it prints.
     pub(super) fn print(
         &self,
@@ -197,7 +177,11 @@ impl ChangeFlags {
         changes: Vec<previews::Change>,
     ) -> Vec<previews::Change> {
         let removed = removals.iter().map(|it| {
-            previews::Change::new(it.id, if it.keeps_data { "suspend" } else { "remove" }, None)
+            previews::Change::new(
+                it.member.id(),
+                if it.keeps_data { "suspend" } else { "remove" },
+                None,
+            )
         });
         let mut all = Vec::from_iter(removed.chain(changes));
         if self.hides_changes {
@@ -211,14 +195,14 @@ impl ChangeFlags {
             }
             apply::print(&all, self.dry_run);
         }
-        for Removal { id, .. } in removals.iter().filter(|it| it.keeps_data) {
+        for id in removals.iter().filter(|it| it.keeps_data).map(|it| it.member.id()) {
             errln!("{id} keeps its persistent volumes; --volumes deletes them");
         }
         all
     }
 
     async fn unlocking(&self, removals: &[Removal<'_>]) -> Change {
-        let ids = Vec::from_iter(removals.iter().map(|it| it.id));
+        let ids = Vec::from_iter(removals.iter().map(|it| it.member.id()));
         removal::unlocking(self.change.clone(), &ids).await
     }
 
@@ -227,8 +211,9 @@ impl ChangeFlags {
         batch: &Api,
         removals: &[Removal<'_>],
     ) -> Result<(), Failure> {
-        for Removal { id, job, keeps_data } in removals {
-            if let Some(job) = job {
+        for Removal { member, keeps_data } in removals {
+            let id = member.id();
+            if let Some(job) = member.as_job() {
                 Runner { batch, change: &self.change }.remove(job, wait(&self.change)).await?;
                 continue;
             }
@@ -255,7 +240,7 @@ fn shortened(line: &str) -> String {
     }
 }
 
-fn has_docker_volume(app: &Value) -> bool {
-    items(&app["container"]["docker"]["parameters"])
-        .any(|it| named_volumes::of_docker(text(&it["key"]), text(&it["value"])).is_some())
+fn has_docker_volume(app: &App) -> bool {
+    let mut options = app.container.docker.parameters.iter();
+    options.any(|option| named_volumes::of_docker(&option.key, &option.value).is_some())
 }

@@ -98,18 +98,15 @@ impl Adoptions {
 /// The project's volumes that are directories of agents. Those of an ordered service's numbers have new names.
 fn directories(stack: &Stack) -> BTreeSet<String> {
     let of_apps = stack.apps.iter().flat_map(|app| {
-        let all = items(&app.get("container")["volumes"]);
-        all.filter(|it| !app.is_ordered() || it["external"]["shared"] == true)
+        app.container.volumes.iter().filter(|volume| !app.is_ordered() || *volume.external.shared)
     });
-    let of_jobs =
-        stack.jobs.iter().flat_map(|it| items(&it.definition["task"]["docker"]["volumes"]));
+    let of_jobs = stack.jobs.iter().flat_map(|it| it.definition.task.docker.volumes.iter());
     let is_plain = |options: &Value| {
         let keys = options.as_object().into_iter().flatten().map(|it| it.0.as_str());
         keys.chain(items(options).map(|it| text(&it["key"]))).all(|it| it == "nocopy")
     };
-    let named = of_apps.chain(of_jobs).map(|it| &it["external"]);
-    let plain = named.filter(|it| it["provider"] == "meros" && is_plain(&it["options"]));
-    plain.map(|it| text(&it["name"]).to_owned()).collect()
+    let plain = of_apps.chain(of_jobs).filter(|volume| is_plain(&volume.external.options));
+    plain.filter_map(|volume| volume.in_cluster().map(str::to_owned)).collect()
 }
 
 /// An agent that doesn't answer stops only a project that is known to have data: a lost host must not hold up new ones.

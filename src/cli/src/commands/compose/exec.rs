@@ -6,9 +6,9 @@ use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_tasks::exec::{self, Streams};
-use meros_draft::json::text;
+use meros_compose::plan::service_of;
 
-use super::running::{Running, service_of};
+use super::running::Running;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "compose-exec")]
@@ -40,10 +40,10 @@ pub(super) async fn run(id: &str, batch: &Api, flags: Flags) -> Result<(), Failu
     let Flags { service, index, cluster, .. } = &flags;
     let mut running = Running::select(cluster, batch, id, std::slice::from_ref(service)).await?;
     // Its steps of `pre_start` may have other images.
-    running.jobs.all.retain(|job| service_of(job) == Some(service));
+    running.all.retain(|member| service_of(member.labels()) == Some(service));
     let tasks = running.tasks(batch).await?;
-    let ordered = running.apps().find(|it| it["labels"]["MEROS_ORDERED"].is_string());
-    let member = ordered.zip(*index).map(|(app, number)| format!("{}/{number}", text(&app["id"])));
+    let ordered = running.apps().find(|it| meros_draft::ordered::is_on(&it.labels));
+    let member = ordered.zip(*index).map(|(app, number)| format!("{}/{number}", app.id));
     let index = index.unwrap_or(1);
     let Some(task) = member.as_ref().or_else(|| tasks.get(usize::from(index).checked_sub(1)?))
     else {

@@ -1,12 +1,10 @@
 //! Runs and removes the jobs of a project.
-//!
-//! A job whose definition changes is deleted and made anew. So its last run always tells whether the present
-//! definition has succeeded, wherever an earlier `up` was interrupted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meros_api::jobs::{Attempt, JobStatus, Run};
+use meros_api::jobs::{Attempt, Run};
+use meros_api::workload::Job;
 use meros_cli_apps::app::change::Change;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::outage::outlast;
@@ -16,13 +14,11 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::job::{job_path, run_path};
 use meros_cli_tasks::logs;
-use meros_draft::json::text;
+use meros_compose::plan::{NextRun, Store, Wait, service_of};
 use meros_proto::spans;
 use meros_sdk::http::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, timeout};
-
-use super::running::service_of;
 
 /// How often a run is read without an event, for the reasons why it waits.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,77 +26,67 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(10);
 const QUOTED_LINES: usize = 30;
 
-/// How long a command waits for a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wait {
-    Not,
-    /// For [`PATIENCE`].
-    Briefly,
-    UntilEnd,
-}
-
 pub(super) struct Runner<'a> {
     pub(super) batch: &'a Api,
     pub(super) change: &'a Change,
 }
 
 impl Runner<'_> {
-    /// Stores a new or changed definition, and returns the job with its state.
-    pub(super) async fn store(
-        &self,
-        definition: &Value,
-        old: Option<&Value>,
-    ) -> Result<Value, Failure> {
-        if let Some(old) = old {
-            self.remove(old, Wait::UntilEnd).await?;
+    /// Returns the stored job with its state.
+    pub(super) async fn store(&self, definition: &Job, store: Store<'_>) -> Result<Job, Failure> {
+        match store {
+            Store::Keep(old) => return Ok(old.clone()),
+            Store::Replace(old) => self.remove(old, Wait::UntilEnd).await?,
+            Store::Create => {}
         }
-        self.batch.call(Method::PUT, &job_path(text(&definition["id"])), Some(definition)).await
+        self.batch.call(Method::PUT, &job_path(&definition.id), Some(&json!(definition))).await?;
+        Ok(definition.clone())
     }
 
     /// Runs a job, unless its last run has succeeded or still goes on.
-    pub(super) async fn complete(&self, job: &Value, wait: Wait) -> Result<(), Failure> {
-        match JobStatus::of(job).last_run {
-            Some(last) if last.state == "succeeded" => {
+    pub(super) async fn complete(&self, job: &Job, wait: Wait) -> Result<(), Failure> {
+        match NextRun::of(job) {
+            NextRun::None => {
                 self.say(job, "succeeded earlier");
                 Ok(())
             }
-            Some(last) if last.ended_at.is_none() => self.watch(job, &last, wait).await,
-            _ => self.run(job, wait).await,
+            NextRun::Await(last) => self.watch(job, &last, wait).await,
+            NextRun::Start => self.run(job, wait).await,
         }
     }
 
     /// Runs a job once more.
-    pub(super) async fn run(&self, job: &Value, wait: Wait) -> Result<(), Failure> {
+    pub(super) async fn run(&self, job: &Job, wait: Wait) -> Result<(), Failure> {
         self.stop(job).await?;
         // Two commands at once get the same run.
-        let last = JobStatus::of(job).last_run.map(|run| run.id);
+        let last = job.state().last_run.map(|run| run.id);
         let token = json!({"token": format!("after-{}", json!(last))});
-        let path = job_path(text(&job["id"])) + "/runs";
+        let path = job_path(&job.id) + "/runs";
         let run = self.batch.post(&path, Some(&token)).await?;
         self.watch(job, &run, wait).await
     }
 
-    pub(super) async fn remove(&self, job: &Value, wait: Wait) -> Result<(), Failure> {
+    pub(super) async fn remove(&self, job: &Job, wait: Wait) -> Result<(), Failure> {
         if wait != Wait::Not {
             self.stop(job).await?;
         }
-        let path = job_path(text(&job["id"])) + "?force=true";
+        let path = job_path(&job.id) + "?force=true";
         match self.batch.call(Method::DELETE, &path, None).await {
             Err(failure) if !failure.has_status(StatusCode::NOT_FOUND) => Err(failure),
             _ => Ok(()),
         }
     }
 
-    pub(super) async fn stop(&self, job: &Value) -> Result<(), Failure> {
-        if let Some(last) = JobStatus::of(job).last_run.filter(|it| it.ended_at.is_none()) {
+    pub(super) async fn stop(&self, job: &Job) -> Result<(), Failure> {
+        if let Some(last) = job.state().last_run.filter(|it| it.ended_at.is_none()) {
             self.batch.call(Method::POST, &(run_path(last.id) + "/stop"), None).await?;
             self.follow(job, &last, Wait::UntilEnd).await?;
         }
         Ok(())
     }
 
-    async fn watch(&self, job: &Value, run: &Run, wait: Wait) -> Result<(), Failure> {
-        self.say(job, &format!("runs as {}/{}", text(&job["id"]), run.id));
+    async fn watch(&self, job: &Job, run: &Run, wait: Wait) -> Result<(), Failure> {
+        self.say(job, &format!("runs as {}/{}", job.id, run.id));
         if wait == Wait::Not {
             return Ok(());
         }
@@ -123,7 +109,7 @@ impl Runner<'_> {
     }
 
     /// Returns the run once it has ended, or has run for as long as `wait` says.
-    async fn follow(&self, job: &Value, run: &Run, wait: Wait) -> Result<Run, Failure> {
+    async fn follow(&self, job: &Job, run: &Run, wait: Wait) -> Result<Run, Failure> {
         let mut events = self.batch.events("/v1/batch/events").await.map(Events::new);
         let (began, mut started, mut printed) = (Instant::now(), None, BTreeSet::new());
         loop {
@@ -142,7 +128,7 @@ impl Runner<'_> {
                     self.say(job, &format!("waits: {}", escape(why)));
                 }
             }
-            _ = timeout(LOOK_INTERVAL, next_event(&mut events, &job["id"])).await;
+            _ = timeout(LOOK_INTERVAL, next_event(&mut events, job)).await;
         }
     }
 
@@ -167,7 +153,7 @@ impl Runner<'_> {
         lines.unwrap_or_default().iter().flat_map(|line| ["\n  | ", line]).collect()
     }
 
-    fn say(&self, job: &Value, what: &str) {
+    fn say(&self, job: &Job, what: &str) {
         if !self.change.is_silent() {
             outln!("{} {what}", name(job));
         }
@@ -175,10 +161,10 @@ impl Runner<'_> {
 }
 
 /// Returns when a run of `job` has changed. Without a stream it never does.
-async fn next_event(events: &mut Option<Events>, job: &Value) {
+async fn next_event(events: &mut Option<Events>, job: &Job) {
     while let Some(stream) = events {
         match stream.next().await {
-            Ok(Some(event)) if event["job"] == *job => return,
+            Ok(Some(event)) if event["job"] == *job.id => return,
             Ok(Some(_)) => {}
             Ok(None) | Err(_) => *events = None,
         }
@@ -186,6 +172,6 @@ async fn next_event(events: &mut Option<Events>, job: &Value) {
     std::future::pending::<()>().await;
 }
 
-fn name(job: &Value) -> String {
-    escape(service_of(job).unwrap_or_default()).into_owned()
+fn name(job: &Job) -> String {
+    escape(service_of(&job.labels).unwrap_or_default()).into_owned()
 }

@@ -13,7 +13,6 @@ mod inspect;
 mod jobs;
 mod networks;
 mod one_off;
-mod orphans;
 mod pins;
 mod projects;
 mod running;

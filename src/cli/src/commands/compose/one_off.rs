@@ -7,23 +7,22 @@ use std::fs;
 use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 
-use meros_api::jobs::JobStatus;
+use meros_api::workload::{Answer, Job};
 use meros_cli_apps::app::change::Change;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
-use meros_cli_shared::cluster::apps::{completed, given_up};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::format::Format;
 use meros_cli_tasks::job::{self, job_path};
+use meros_compose::plan::{Wait, service_of};
 use meros_compose::{OneOff, Selection};
-use meros_draft::json::{items, text};
 use meros_proto::labels::{AUTOSCALE, COMPOSE_SERVICE};
 use meros_sdk::http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::changes::ChangeFlags;
-use super::jobs::{Runner, Wait};
-use super::running::{Running, service_of};
+use super::jobs::Runner;
+use super::running::Running;
 use super::up::{self, UpFlags};
 use super::{Operands, Shared};
 
@@ -86,16 +85,16 @@ pub(super) async fn run(shared: &Shared, batch: &Api, flags: Flags) -> Result<()
         .find(|it| it.service == name)
         .expect("the copy is selected, and a job");
     job.runs = false;
-    job.definition["deleteAfterSeconds"] = job::run::KEPT.as_secs().into();
-    job.definition["labels"].as_object_mut().map(|labels| labels.remove(COMPOSE_SERVICE));
-    let id = text(&job.definition["id"]).to_owned();
+    job.definition.delete_after_seconds.set(job::run::KEPT.as_secs());
+    job.definition.labels.remove(COMPOSE_SERVICE);
+    let id = job.definition.id.to_string();
     // Standard output is the command's.
     let change = Change::with_defaults(flags.cluster.clone(), Format::default()).quiet(true);
-    let is_needed = |member: &&Value| service_of(member).is_some_and(|it| stack.kept.contains(it));
-    for app in running.apps().filter(is_needed) {
-        await_app(&Api::marathon(&flags.cluster.marathon), text(&app["id"])).await?;
+    let is_needed = |labels| service_of(labels).is_some_and(|it| stack.kept.contains(it));
+    for app in running.apps().filter(|app| is_needed(&app.labels)) {
+        await_app(&Api::marathon(&flags.cluster.marathon), &app.id).await?;
     }
-    for job in running.jobs.own().filter(is_needed) {
+    for job in running.own_jobs().filter(|job| is_needed(&job.labels)) {
         await_job(&Runner { batch, change: &change }, job).await?;
     }
     let quietly = ChangeFlags { dry_run: false, volumes: false, hides_changes: true, change };
@@ -115,20 +114,18 @@ pub(super) async fn run(shared: &Shared, batch: &Api, flags: Flags) -> Result<()
 async fn await_app(marathon: &Api, id: &str) -> Result<(), Failure> {
     let mut has_waited = false;
     loop {
-        let answer: Value = marathon.get(&format!("/v2/apps{id}")).await?;
-        let app = &answer["app"];
-        let has_checks = items(&app["healthChecks"]).next().is_some();
-        let up = &app[if has_checks { "tasksHealthy" } else { "tasksRunning" }];
-        let is_idle = app["instances"] == 0 && app["labels"][AUTOSCALE].is_string();
-        if up.as_u64() > Some(0) || completed(app) > 0 || is_idle {
+        let Answer { app } = marathon.get(&format!("/v2/apps{id}")).await?;
+        let up = if app.health_checks.is_empty() { *app.tasks_running } else { *app.tasks_healthy };
+        let is_idle = *app.instances == 0 && app.labels.contains_key(AUTOSCALE);
+        if up > 0 || *app.tasks_completed > 0 || is_idle {
             return Ok(());
         }
-        let service = service_of(app).unwrap_or(id);
-        let (state, verb) = if app["instances"] == 0 {
+        let service = service_of(&app.labels).unwrap_or(id);
+        let (state, verb) = if *app.instances == 0 {
             ("is stopped", "start")
-        } else if given_up(app) > 0 {
+        } else if *app.tasks_given_up > 0 {
             ("has failed", "up")
-        } else if app["tasksUnhealthy"].as_u64() > Some(0) {
+        } else if *app.tasks_unhealthy > 0 {
             ("is unhealthy", "restart")
         } else {
             if !std::mem::replace(&mut has_waited, true) {
@@ -142,11 +139,11 @@ async fn await_app(marathon: &Api, id: &str) -> Result<(), Failure> {
 }
 
 /// Waits for the run of a deployed job, and starts none.
-async fn await_job(runner: &Runner<'_>, job: &Value) -> Result<(), Failure> {
-    match JobStatus::of(job).last_run {
+async fn await_job(runner: &Runner<'_>, job: &Job) -> Result<(), Failure> {
+    match job.state().last_run {
         Some(last) if last.ended_at.is_none() => runner.complete(job, Wait::UntilEnd).await,
         Some(last) if last.state != "succeeded" => {
-            Err(not_ready(service_of(job).unwrap_or_default(), "has not succeeded", "up"))
+            Err(not_ready(service_of(&job.labels).unwrap_or_default(), "has not succeeded", "up"))
         }
         _ => Ok(()),
     }

@@ -10,7 +10,6 @@ use meros_cli_shared::client::session::encoded;
 use meros_cli_shared::objects::namespace_of;
 use meros_cli_shared::output::terminal::escape;
 use meros_compose::Stack;
-use meros_draft::json::text;
 use meros_proto::image_name::ImageName;
 use meros_proto::labels::IMAGE;
 
@@ -27,15 +26,14 @@ pub(super) enum Lookup {
 
 /// Other images keep the digest that the project has for them, or have none.
 pub(super) async fn pin(master: &str, stack: &mut Stack, before: &Running, lookup: Lookup) {
-    let names = stack.apps.iter().map(|app| text(&app.get("container")["docker"]["image"]));
+    let names = stack.apps.iter().map(|app| app.container.docker.image.as_str());
     let is_foreign = |name: &&str| ImageName::parse(name).is_ok_and(|it| !it.is_of_cluster());
     let (images, id) =
         (BTreeSet::from_iter(names.filter(is_foreign).map(str::to_owned)), &stack.id);
     let find = async |image: &String| {
-        let running = Vec::from_iter(
-            before.apps().filter(|it| it["container"]["docker"]["image"] == **image),
-        );
-        let kept = running.iter().find_map(|it| text(&it["labels"][IMAGE]).split_once('@'));
+        let running =
+            Vec::from_iter(before.apps().filter(|it| *it.container.docker.image == *image));
+        let kept = running.iter().find_map(|it| it.labels.of(IMAGE)?.split_once('@'));
         let found = match lookup == Lookup::All || lookup == Lookup::New && running.is_empty() {
             true => look_up(master, id, image).await.unwrap_or_default(),
             false => CurrentDigest::default(),

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use meros_api::workload::Job;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::statuses::{Kind, Status};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::table::Table;
-use meros_draft::json::text;
 use meros_proto::labels::COMPOSE_SERVICE;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::running::Jobs;
 
@@ -22,12 +22,15 @@ pub(super) async fn list(
     apps.retain(|it| {
         it.kind == Kind::App && it.labels.iter().any(|all| all.contains_key(COMPOSE_SERVICE))
     });
-    let jobs = Jobs::read(&cluster, batch, "").await;
+    let (all, jobs) = Jobs::read(&cluster, batch, "").await;
     jobs.warn_if_unread();
 
     let of_apps =
         apps.iter().map(|app| (app.id.trim_start_matches('/').to_owned(), app.state.as_str()));
-    let of_jobs = jobs.own().map(|job| (text(&job["id"]).replace('.', "/"), job_state(job)));
+    let of_jobs = all
+        .iter()
+        .filter(|job| job.labels.contains_key(COMPOSE_SERVICE))
+        .map(|job| (job.id.replace('.', "/"), job_state(job)));
     let mut projects = BTreeMap::<String, BTreeMap<&str, usize>>::new();
     for (path, state) in of_apps.chain(of_jobs).filter(|(path, _)| namespace::lists(path)) {
         let project = path.rsplit_once('/').map_or(&*path, |it| it.0);
@@ -49,6 +52,6 @@ pub(super) async fn list(
 }
 
 /// That of its last run.
-pub(super) fn job_state(job: &Value) -> &str {
-    job["status"]["lastRun"]["state"].as_str().unwrap_or("suspended")
+pub(super) fn job_state(job: &Job) -> &str {
+    job.status["lastRun"]["state"].as_str().unwrap_or("suspended")
 }

@@ -1,49 +1,66 @@
 //! What a cluster has of a project: apps in Marathon, and jobs in the batch framework.
 //!
-//! Only those with the label [`COMPOSE_SERVICE`] belong to it. A cluster needs no batch framework for projects
+//! Only those with the label of a service belong to it. A cluster needs no batch framework for projects
 //! without jobs.
 
-use meros_api::jobs::{JobStatus, Run};
+use meros_api::jobs::Run;
+use meros_api::workload::{App, Job, Workload};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::Agents;
+use meros_cli_shared::cluster::jobs;
+use meros_cli_shared::cluster::marathon::Info;
 use meros_cli_shared::cluster::tasks::{Tasks, job_of};
 use meros_cli_shared::cluster::{frameworks, joining};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::namespace_of;
 use meros_cli_tasks::job::run_path;
+use meros_compose::plan::service_of;
 use meros_compose::{Deployed, Fabric, Project, is_step_of, job_prefix};
-use meros_draft::json::{items, text};
-use meros_proto::labels::COMPOSE_SERVICE;
 use meros_proto::spelling::suggestion;
 use meros_sdk::http::StatusCode;
-use serde_json::Value;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
 
 pub(super) struct Running {
     pub(super) id: String,
-    /// With its members and their tasks; null if there is none.
-    pub(super) group: Value,
+    /// Its jobs with their states, and then its apps with their tasks. Also those that aren't from a Compose file.
+    pub(super) all: Vec<Workload>,
+    /// Whether its group has more than those apps, or a setting that would go with it.
+    pub(super) is_group_shared: bool,
     pub(super) jobs: Jobs,
 }
 
-/// Jobs with their states.
+/// Whether jobs could be read.
 #[derive(Default)]
 pub(super) struct Jobs {
-    /// Also those that aren't from a Compose file.
-    pub(super) all: Vec<Value>,
-    /// Why none could be read.
+    /// Why not.
     pub(super) failure: Option<Failure>,
     /// Whether the cluster has a batch framework, be it out of reach.
     is_expected: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Group {
+    pub(super) apps: Vec<App>,
+    pods: Vec<IgnoredAny>,
+    groups: Vec<IgnoredAny>,
+    enforce_role: Option<bool>,
 }
 
 impl Running {
     pub(super) async fn read(cluster: &Cluster, batch: &Api, id: &str) -> Result<Self, Failure> {
         let group = read_group(&Api::marathon(&cluster.marathon), id).await?;
         let prefix = job_prefix(id);
-        let mut jobs = Jobs::read(cluster, batch, &prefix).await;
-        jobs.all.retain(|job| is_in_project(text(&job["id"]), &prefix));
-        Ok(Self { id: id.to_owned(), group, jobs })
+        let (mut found, jobs) = Jobs::read(cluster, batch, &prefix).await;
+        found.retain(|job| is_in_project(&job.id, &prefix));
+        let is_group_shared =
+            !group.pods.is_empty() || !group.groups.is_empty() || group.enforce_role == Some(true);
+        let all =
+            found.into_iter().map(Workload::from).chain(group.apps.into_iter().map(Workload::from));
+        Ok(Self { id: id.to_owned(), all: all.collect(), is_group_shared, jobs })
     }
 
     /// The same with only the services `names` and their steps of `pre_start`, unless that is empty.
@@ -55,25 +72,37 @@ impl Running {
     ) -> Result<Self, Failure> {
         let mut running = Self::read(cluster, batch, id).await?;
         running.jobs.warn_if_unread();
-        let known = || running.apps().chain(running.jobs.own()).filter_map(service_of);
+        let known = || running.all.iter().filter_map(|member| service_of(member.labels()));
         if let Some(name) = names.iter().find(|name| known().all(|other| other != *name)) {
             let what = format!("{id} has no service {name:?}{}", suggestion(name, known()));
             return Err(Failure::new(what).hint("`meros compose ps` lists them"));
         }
-        // The others stay in the group, as apps that aren't the project's.
-        let apps = running.group.get_mut("apps").and_then(Value::as_array_mut);
-        for member in apps.into_iter().flatten().chain(&mut running.jobs.all) {
-            let service = service_of(member).unwrap_or_default();
-            let is_meant = |name: &String| name == service || is_step_of(service, name);
-            if !names.is_empty() && !names.iter().any(is_meant) {
-                *member = Value::Null;
-            }
-        }
+        let apps = running.all.iter().filter_map(Workload::as_app).count();
+        running.all.retain(|member| {
+            let service = service_of(member.labels()).unwrap_or_default();
+            names.is_empty()
+                || names.iter().any(|name| name == service || is_step_of(service, name))
+        });
+        running.is_group_shared |= running.apps().count() < apps;
         Ok(running)
     }
 
-    pub(super) fn apps(&self) -> impl Iterator<Item = &Value> + Clone {
-        items(&self.group["apps"]).filter(|app| service_of(app).is_some())
+    /// Its own jobs, and then its own apps.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Workload> + Clone {
+        self.all.iter().filter(|member| service_of(member.labels()).is_some())
+    }
+
+    pub(super) fn apps(&self) -> impl Iterator<Item = &App> + Clone {
+        self.members().filter_map(Workload::as_app)
+    }
+
+    pub(super) fn own_jobs(&self) -> impl Iterator<Item = &Job> + Clone {
+        self.members().filter_map(Workload::as_job)
+    }
+
+    /// Its apps and then its jobs, as their frameworks show them.
+    pub(super) fn definitions(&self) -> Vec<Value> {
+        self.apps().map(|app| json!(app)).chain(self.own_jobs().map(|job| json!(job))).collect()
     }
 
     /// Why the jobs couldn't be read, if the project seems to have some: it has no apps, or the master knows a
@@ -89,16 +118,12 @@ impl Running {
 
     /// The ids of the running tasks, the oldest first.
     pub(super) async fn tasks(&self, batch: &Api) -> Result<Vec<String>, Failure> {
-        let mut tasks = Vec::new();
-        for task in self.apps().flat_map(|app| items(&app["tasks"])) {
-            if task["state"] == "TASK_RUNNING" {
-                tasks.push([&task["startedAt"], &task["id"]].map(|it| text(it).to_owned()));
-            }
-        }
+        let of_apps = self.apps().flat_map(|app| app.tasks.iter()).filter(|task| task.is_running());
+        let mut tasks =
+            Vec::from_iter(of_apps.map(|it| [it.started_at.to_string(), it.id.to_string()]));
         for last in self
-            .jobs
-            .own()
-            .filter_map(|job| JobStatus::of(job).last_run)
+            .own_jobs()
+            .filter_map(|job| job.state().last_run)
             .filter(|it| it.state == "running")
         {
             let run: Run = batch.get(&run_path(last.id)).await?;
@@ -116,20 +141,17 @@ impl Running {
         cluster: &Cluster,
         project: &Project,
     ) -> Result<Deployed, Failure> {
-        let mut deployed = Deployed::of(self.apps().chain(self.jobs.own()));
-        // An ACL may hide it from those who can deploy.
-        let info: Value =
-            Api::marathon(&cluster.marathon).get("/v2/info").await.unwrap_or_default();
-        if let Some(name) = info["marathon_config"]["framework_name"].as_str() {
+        let mut deployed = Deployed::of(self.members());
+        let info = Info::ask(&Api::marathon(&cluster.marathon)).await;
+        if let Some(name) = &info.config.framework_name {
             name.clone_into(&mut deployed.marathon);
         }
         deployed.runs_jobs = self.jobs.is_expected;
-        let has_secrets = items(&info["marathon_config"]["features"]).any(|it| it == "secrets");
         deployed.stores_configs = self.uses_secrets()
-            || has_secrets
+            || info.has_feature("secrets")
                 && project.has_configs()
                 && super::values::can_store(&cluster.master, &self.id).await;
-        deployed.has_volumes = meros_draft::named_volumes::are_supported(&info);
+        deployed.has_volumes = info.has_volumes();
         if deployed.has_volumes && project.has_volumes() {
             let found = match super::volumes::all(&cluster.master, &self.id).await {
                 // Other volumes need no access to the masters.
@@ -153,32 +175,30 @@ impl Running {
 
     /// Whether its services are in cluster networks.
     pub(super) fn uses_networks(&self) -> bool {
-        Deployed::of(self.apps().chain(self.jobs.own())).fabric == Some(Fabric::ClusterNetworks)
+        Deployed::of(self.members()).fabric == Some(Fabric::ClusterNetworks)
     }
 
     /// Whether a service refers to secrets or configs of the cluster.
     pub(super) fn uses_secrets(&self) -> bool {
-        self.apps().any(|it| !it["secrets"].is_null())
-            || self.jobs.own().any(|it| !it["task"]["secrets"].is_null())
+        self.members().any(|member| !member.secrets().is_empty())
     }
 }
 
 impl Jobs {
     /// Those whose ids begin with `prefix`.
-    pub(super) async fn read(cluster: &Cluster, batch: &Api, prefix: &str) -> Self {
-        match read_jobs(batch, prefix).await {
-            Ok(all) => Self { all, failure: None, is_expected: true },
+    pub(super) async fn read(cluster: &Cluster, batch: &Api, prefix: &str) -> (Vec<Job>, Self) {
+        match jobs::beginning_with(batch, prefix).await {
+            Ok(all) => (
+                all.into_iter().map(|job| job.typed).collect(),
+                Self { failure: None, is_expected: true },
+            ),
             Err(failure) => {
-                let summary: Value =
+                let summary: frameworks::Frameworks =
                     Api::master(&cluster.master).get("/state-summary").await.unwrap_or_default();
-                let is_expected = frameworks::runs(&summary, frameworks::BATCH);
-                Self { all: Vec::new(), failure: Some(failure), is_expected }
+                let is_expected = summary.runs(frameworks::BATCH);
+                (Vec::new(), Self { failure: Some(failure), is_expected })
             }
         }
-    }
-
-    pub(super) fn own(&self) -> impl Iterator<Item = &Value> + Clone {
-        self.all.iter().filter(|job| service_of(job).is_some())
     }
 
     pub(super) fn warn_if_unread(&self) {
@@ -194,33 +214,12 @@ fn is_in_project(job: &str, prefix: &str) -> bool {
 }
 
 /// The list is sorted by id.
-async fn read_jobs(batch: &Api, prefix: &str) -> Result<Vec<Value>, Failure> {
-    let (mut all, mut after) = (Vec::new(), prefix.to_owned());
-    loop {
-        let escaped =
-            percent_encoding::utf8_percent_encode(&after, percent_encoding::NON_ALPHANUMERIC);
-        let page: Value = batch.get(&format!("/v1/batch/jobs?after={escaped}")).await?;
-        all.extend(
-            items(&page["jobs"]).filter(|job| text(&job["id"]).starts_with(prefix)).cloned(),
-        );
-        match page["next"].as_str().filter(|next| next.starts_with(prefix) && **next > *after) {
-            Some(next) => next.clone_into(&mut after),
-            None => return Ok(all),
-        }
-    }
-}
-
-pub(super) async fn read_group(marathon: &Api, id: &str) -> Result<Value, Failure> {
+pub(super) async fn read_group(marathon: &Api, id: &str) -> Result<Group, Failure> {
     let embed = "embed=group.groups&embed=group.pods&embed=group.apps&embed=group.apps.tasks";
     match marathon.get(&format!("/v2/groups{id}?{embed}")).await {
-        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(Value::Null),
+        Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => Ok(Group::default()),
         answer => answer,
     }
-}
-
-/// The name of the service that an app or a job was made from.
-pub(super) fn service_of(member: &Value) -> Option<&str> {
-    member["labels"][COMPOSE_SERVICE].as_str()
 }
 
 pub(super) async fn may_have_docker(cluster: &Cluster) -> bool {

@@ -1,4 +1,4 @@
-//! `up`: checks all services, prints the differences, and starts apps and jobs in their order.
+//! `up`: checks all services, prints the differences, and performs the steps that [`plan`] has chosen.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,27 +6,26 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use meros_api::previews;
+use meros_api::workload::Workload;
 use meros_cli_apps::app::change::{Change, ChangeRequest};
 use meros_cli_apps::app::{apply, collision, removal};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::streams::Events;
-use meros_cli_shared::cluster::apps::given_up;
 use meros_cli_shared::cluster::joining;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::terminal::escape;
-use meros_compose::{Job, Kind, Stack, Work};
-use meros_draft::json::{items, text};
-use meros_proto::labels::{COMPOSE_DEFAULTS, COMPOSE_SERVICE};
+use meros_compose::Stack;
+use meros_compose::plan::{self, Action, PlannedStep, Removals, Wait, Waiting, Wishes};
 use meros_proto::phrase;
 use meros_sdk::http::{Method, StatusCode};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::changes::{ChangeFlags, Removal};
+use super::changes::ChangeFlags;
 use super::docker_volumes::Adoptions;
-use super::jobs::{Runner, Wait};
+use super::jobs::Runner;
 use super::networks::Pending;
 use super::pins::{self, Lookup};
-use super::running::{Running, read_group, service_of};
+use super::running::{Running, read_group};
 use super::sources::Unsent;
 use super::values::Stored;
 
@@ -85,14 +84,13 @@ struct Preview {
 /// A project whose definitions have been checked.
 struct Start<'a> {
     stack: &'a Stack,
-    before: &'a Running,
+    before: &'a [Workload],
     /// Those of the apps, as they are sent.
     definitions: Value,
     /// The ids of the apps and jobs that are new or differ.
     changed: BTreeSet<String>,
     change: Change,
     batch: &'a Api,
-    waits_for_all: bool,
 }
 
 /// Returns the differences.
@@ -110,8 +108,11 @@ pub(super) async fn run(
             job.service
         )));
     }
-    check_owners(&marathon, &stack, &before).await?;
-    let removals = removals(&stack, &before, up, &flags)?;
+    check_group(&marathon, &stack.id).await?;
+    let wishes =
+        Wishes { prunes: up.prune, needs_adoption: up.needs_adoption, deletes_data: flags.volumes };
+    let Removals { all: removals, warnings } = Removals::plan(&stack, &before.all, wishes)?;
+    warnings.iter().for_each(|line| errln!("warning: {}", escape(line)));
     let follows_removals = up.prune || up.needs_adoption || !removals.is_empty();
     let preview_path = &apply::preview_path("apps", follows_removals);
     let (cluster, sources) = (&flags.change.cluster.clone(), std::mem::take(&mut stack.sources));
@@ -127,7 +128,7 @@ pub(super) async fn run(
     Box::pin(pins::pin(&cluster.master, &mut stack, &before, lookup)).await;
     let mut networks = Pending::read(&flags.change.cluster.master, &stack).await?;
     let mut values = Stored::read(&flags.change.cluster.master, &mut stack).await?;
-    if up.only_adds && before.apps().chain(before.jobs.own()).next().is_some() {
+    if up.only_adds && before.members().next().is_some() {
         networks.keep_existing();
         values.keep_existing(&mut stack);
     }
@@ -189,16 +190,13 @@ pub(super) async fn run(
         // The deployment of a service that doesn't come up never ends, and this may be its repair.
         change = removal::unlocking(change, &Vec::from_iter(ids.iter().map(String::as_str))).await;
     }
-    let start = Start {
-        stack,
-        before: &before,
-        definitions,
-        changed,
-        change,
-        batch,
-        waits_for_all: up.wait,
+    let waiting = match (up.wait, change.waits()) {
+        (true, _) => Waiting::ForAll,
+        (false, true) => Waiting::Usual,
+        (false, false) => Waiting::Detached,
     };
-    start.all_steps().await?;
+    let start = Start { stack, before: &before.all, definitions, changed, change, batch };
+    start.all_steps(waiting).await?;
     if !up.only_adds {
         Box::pin(unsent.release()).await?;
     }
@@ -219,14 +217,11 @@ async fn preview(
     let changes_apps = !changes.is_empty();
     for job in &stack.jobs {
         let locate = |path: &str| Some(format!("{} ({path})", job.place));
-        let previewed = apply::preview(batch, "/v1/batch/preview", &job.definition, &locate).await;
+        let previewed =
+            apply::preview(batch, "/v1/batch/preview", &json!(job.definition), &locate).await;
         changes.extend(previewed.map_err(
             |failure| match failure.has_status(StatusCode::FORBIDDEN) {
-                true => failure.about(&format!(
-                    "{} is the job {}",
-                    job.service,
-                    text(&job.definition["id"])
-                )),
+                true => failure.about(&format!("{} is the job {}", job.service, job.definition.id)),
                 false => failure,
             },
         )?);
@@ -235,68 +230,24 @@ async fn preview(
     Ok(Preview { definitions, changes, changes_apps })
 }
 
-/// Fails if an id of the project belongs to something else.
-async fn check_owners(marathon: &Api, stack: &Stack, before: &Running) -> Result<(), Failure> {
-    if let Some(kind) = collision::owner(marathon, &stack.id).await {
-        let (name, id) = (kind.name(), &stack.id);
-        let what = format!("the {name} {id} exists, and the project needs a group of that name");
-        let hint = format!("choose another --project-name, or remove it with {}", kind.removal(id));
-        return Err(Failure::new(what).hint(hint));
-    }
-    let mut members = items(&before.group["apps"]).chain(&before.jobs.all);
-    match members.find(|member| service_of(member).is_none() && is_wanted(stack, member)) {
-        Some(member) => {
-            let what = format!("{} exists, and is not from a Compose file", text(&member["id"]));
-            Err(Failure::new(what).hint("remove it, or choose another --project-name"))
-        }
-        None => Ok(()),
-    }
-}
-
-fn is_wanted(stack: &Stack, member: &Value) -> bool {
-    let apps = stack.apps.iter().map(|app| app.get("id"));
-    apps.chain(stack.jobs.iter().map(|job| &job.definition["id"])).any(|id| *id == member["id"])
-}
-
-/// The apps that have become jobs and the reverse, and with `prune` what is no longer in the files. Fails if
-/// what stays of that has a volume that a service needs.
-fn removals<'a>(
-    stack: &Stack,
-    before: &'a Running,
-    &UpFlags { prune, needs_adoption, .. }: &UpFlags,
-    flags: &ChangeFlags,
-) -> Result<Vec<Removal<'a>>, Failure> {
-    let apps = stack.apps.iter().map(|app| text(&app.get("labels")[COMPOSE_SERVICE]));
-    let selected =
-        BTreeSet::from_iter(apps.chain(stack.jobs.iter().map(|job| job.service.as_str())));
-    let members = Vec::from_iter(before.jobs.own().chain(before.apps()));
-    let unwanted = members.iter().copied().filter(|member| {
-        !is_wanted(stack, member) && !stack.others.contains(service_of(member).unwrap_or_default())
-    });
-    let (going, orphans): (Vec<_>, Vec<_>) = unwanted
-        .partition(|member| prune || selected.contains(service_of(member).unwrap_or_default()));
-    let (apps, jobs) = (stack.definitions(), stack.jobs.iter().map(|job| &job.definition));
-    super::orphans::check_volumes(&orphans, &members, items(&apps).chain(jobs.clone()))?;
-    let unchanged =
-        members.iter().copied().filter(|it| !is_wanted(stack, it) && !going.contains(it));
-    let staying = items(&apps).chain(jobs).chain(unchanged);
-    super::orphans::warn_of_left_volumes(&going, staying);
-    for orphan in orphans {
-        let options = if needs_adoption { "--adopt with --prune" } else { "--prune" };
-        errln!("warning: {} is no longer in the files; {options} removes it", text(&orphan["id"]));
-    }
-    Ok(flags.removals(going.into_iter()))
+/// Fails if the id of the project belongs to something else.
+async fn check_group(marathon: &Api, id: &str) -> Result<(), Failure> {
+    let Some(kind) = collision::owner(marathon, id).await else { return Ok(()) };
+    let what =
+        format!("the {} {id} exists, and the project needs a group of that name", kind.name());
+    let hint = format!("choose another --project-name, or remove it with {}", kind.removal(id));
+    Err(Failure::new(what).hint(hint))
 }
 
 impl Start<'_> {
     /// Begins each step when those before it have ended. After a failure, what has begun goes on in the cluster.
-    async fn all_steps(&self) -> Result<(), Failure> {
-        let steps = &self.stack.steps;
+    async fn all_steps(&self, waiting: Waiting) -> Result<(), Failure> {
+        let steps = &plan::steps(self.stack, self.before, &self.changed, waiting);
         let (mut open, mut done) = (Vec::from_iter(0..steps.len()), BTreeSet::new());
         let mut under_way = FuturesUnordered::new();
         loop {
             for at in open.extract_if(.., |at| steps[*at].after.is_subset(&done)) {
-                under_way.push(async move { self.step(at).await.map(|()| at) });
+                under_way.push(async move { self.step(&steps[at]).await.map(|()| at) });
             }
             match under_way.next().await {
                 Some(result) => done.insert(result?),
@@ -305,105 +256,54 @@ impl Start<'_> {
         }
     }
 
-    async fn step(&self, at: usize) -> Result<(), Failure> {
-        let is_awaited =
-            self.waits_for_all || self.stack.steps.iter().any(|it| it.after.contains(&at));
-        match &self.stack.steps[at].work {
-            Work::Apps(apps) => self.deploy(apps, is_awaited).await,
-            Work::Job(job) => self.run_job(&self.stack.jobs[*job], is_awaited).await,
+    async fn step(&self, step: &PlannedStep<'_>) -> Result<(), Failure> {
+        match &step.action {
+            Action::Apps { apps, restarts } => self.deploy(apps, restarts, step.wait).await,
+            Action::Job { definition, store, runs } => {
+                let runner = Runner { batch: self.batch, change: &self.change };
+                let stored = runner.store(definition, *store).await?;
+                if *runs { runner.complete(&stored, step.wait).await } else { Ok(()) }
+            }
         }
     }
 
-    /// Also without differences, so that the exit code says whether the services run.
-    async fn deploy(&self, apps: &[usize], is_awaited: bool) -> Result<(), Failure> {
-        let body = Vec::from_iter(apps.iter().map(|at| self.definitions[at].clone()));
-        let ids = Vec::from_iter(body.iter().map(|app| text(&app["id"]).to_owned()));
-        let change = self.change.clone().waiting_if(is_awaited);
-        let is_watched = change.waits();
-        // As with Docker Compose, a service that has failed for good runs again. It is awaited with the others, so
-        // that another failure keeps no change from them.
-        let at_once = change.clone().detached();
-        // An ended task only stands for its volumes.
-        let has_ended = |app: &Value| items(&app["tasks"]).all(|it| it["state"] == "TASK_KILLED");
-        for app in self.before.apps().filter(|it| given_up(it) > 0 && has_ended(it)) {
-            let id = text(&app["id"]);
-            if ids.iter().any(|it| it == id) && !self.changed.contains(id) {
-                super::changes::restart_app(&at_once, id).await?;
-            }
+    async fn deploy(&self, apps: &[usize], restarts: &[&str], wait: Wait) -> Result<(), Failure> {
+        let change = self.change.clone().waiting_if(wait != Wait::Not);
+        // They are awaited with the others, so that another failure keeps no change from those.
+        for id in restarts {
+            super::changes::restart_app(&change.clone().detached(), id).await?;
         }
+        let ids = Vec::from_iter(apps.iter().map(|at| self.stack.apps[*at].id.to_string()));
         let request = ChangeRequest {
             method: Method::PUT,
             path: "/v2/apps?partialUpdate=false".to_owned(),
-            body: Some(body.into()),
+            body: Some(apps.iter().map(|at| self.definitions[at].clone()).collect()),
             apps: ids.clone(),
             name_field: &|path| self.stack.locate_among(apps, path),
         };
         tokio::select! {
             result = change.make(request) => result.map_err(explain_success),
-            failure = self.until_unhealthy(&ids), if is_watched => Err(failure),
+            failure = self.until_unhealthy(&ids), if wait != Wait::Not => Err(failure),
         }
     }
 
-    /// Docker Compose replaces no unhealthy task, so the deployment would wait for it for ever.
     async fn until_unhealthy(&self, ids: &[String]) -> Failure {
         let marathon = Api::marathon(&self.change.cluster.marathon);
         let mut events = Events::open(&marathon).await;
         loop {
             let group = read_group(&marathon, &self.stack.id).await.unwrap_or_default();
-            let mut apps =
-                items(&group["apps"]).filter(|app| ids.iter().any(|id| app["id"] == *id));
-            if let Some(failure) = apps.find_map(|app| self.unhealthy(app)) {
-                return failure;
+            let mut apps = group.apps.iter().filter(|app| ids.contains(&app.id));
+            if let Some(mut mistake) =
+                apps.find_map(|app| plan::unhealthy(app, self.before, &self.changed))
+            {
+                mistake.what = escape(&mistake.what).into_owned();
+                return mistake.into();
             }
             if !next_sign(&mut events, ids).await {
                 tokio::time::sleep(LOOK_INTERVAL).await;
                 events = Events::open(&marathon).await;
             }
         }
-    }
-
-    fn unhealthy(&self, app: &Value) -> Option<Failure> {
-        let is_as_before = self
-            .before
-            .apps()
-            .any(|old| old["id"] == app["id"] && old["version"] == app["version"]);
-        let awaits_change = is_as_before && self.changed.contains(text(&app["id"]));
-        if awaits_change || app["labels"][COMPOSE_DEFAULTS] != "compose" {
-            return None;
-        }
-        // Versions are times in one format, so they sort as text.
-        let is_current = |task: &&Value| {
-            text(&task["version"]) >= text(&app["versionInfo"]["lastConfigChangeAt"])
-        };
-        let mut results =
-            items(&app["tasks"]).filter(is_current).flat_map(|it| items(&it["healthCheckResults"]));
-        let cause = text(&results.find(|it| it["alive"] == false)?["lastFailureCause"]);
-        let service = service_of(app)?;
-        let what = format!(
-            "{service} is unhealthy{}{}",
-            if cause.is_empty() { "" } else { ": " },
-            escape(cause)
-        );
-        Some(
-            Failure::new(what).hint(format!(
-                "it keeps running; `meros compose logs {service}` prints its output"
-            )),
-        )
-    }
-
-    async fn run_job(&self, job: &Job, is_awaited: bool) -> Result<(), Failure> {
-        let (runner, id) =
-            (Runner { batch: self.batch, change: &self.change }, &job.definition["id"]);
-        let stored = match self.before.jobs.own().find(|old| old["id"] == *id) {
-            Some(old) if !self.changed.contains(text(id)) => old.clone(),
-            old => runner.store(&job.definition, old).await?,
-        };
-        let wait = match (is_awaited, self.change.waits(), job.kind) {
-            (false, false, _) => Wait::Not,
-            (false, true, Kind::LikelyJob) => Wait::Briefly,
-            _ => Wait::UntilEnd,
-        };
-        if job.runs { runner.complete(&stored, wait).await } else { Ok(()) }
     }
 }
 

@@ -1,20 +1,22 @@
 //! A folder with only a Dockerfile. The first deployment creates an app, and later ones change only its image.
 
-use meros_cli_apps::app::from_options::{self, Action};
+use meros_api::workload::App;
+use meros_cli_apps::app::from_options::{Options, Preset};
 use meros_cli_images::Tag;
 use meros_cli_images::build::{Build, UNBUILT};
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::marathon;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::objects::namespace_of;
 use meros_cli_shared::output::terminal::escape;
 use meros_draft::builds::image_name;
-use meros_draft::domains::domain;
-use meros_draft::json::{items, text};
+use meros_draft::domains::{Domain, domain};
+use meros_draft::mounts::Mount;
+use meros_draft::ports::Published;
 use meros_proto::image_name::ImageName;
 use meros_proto::labels::{IMAGE, KEEP_FILES};
 use meros_sdk::http::StatusCode;
-use serde_json::Value;
 
 use super::Flags;
 
@@ -38,67 +40,65 @@ pub(super) async fn deploy(mut flags: Flags) -> Result<String, Failure> {
     let name = image_name(id.strip_prefix(&format!("/{namespace}/")).unwrap_or(&id));
     let tag = Tag { namespace, name, tag: "latest".to_owned() };
     let existing = existing_app(&cluster.marathon, &id).await?;
-    let action = if existing.is_some() { Action::Update } else { Action::Create };
-    from_options::check(action, &flags.app_options)?;
+    let options = Options::parse(&flags.app_options, existing.is_some())?;
+    let removed_domains = domains("--domain-rm", &flags.domain_rm)?;
+    let mut preset =
+        Preset { id: id.clone(), image: tag.to_string(), removed_domains, ..Preset::default() };
     let build = Build::prepare_candidate(cluster, tag, &recipe, &flags.options).await?;
     if flags.dry_run {
         build.check(cluster, &flags.batch.api()).await?;
-        if action == Action::Create {
+        if existing.is_none() {
             // The image's port is known only after the build.
-            let mut options = port_options(&flags, action, &WEB_PORTS, false)?;
-            options.push(format!("--label={IMAGE}={}@{UNBUILT}", build.tag));
-            options.extend(flags.app_options);
-            from_options::preview((&id, &build.tag.to_string()), options, flags.change).await?;
+            lead_to_port(&mut preset, &flags, None, &WEB_PORTS)?;
+            preset.labels.push((IMAGE, format!("{}@{UNBUILT}", build.tag)));
+            options.preview(preset, flags.change).await?;
         }
         build.unchanged().is_none().then(|| outln!("build {}", build.tag));
         outln!("{} {id}", if existing.is_some() { "update" } else { "create" });
         return Ok(id);
     }
     let digest = build.finish(cluster, &flags.batch.api()).await?;
-    let (app, exposed) = (existing.unwrap_or_default(), build.exposed_ports(&digest).await?);
-    let has_ports = items(&app["container"]["portMappings"]).next().is_some();
-    if let Some((_, before)) = text(&app["labels"][IMAGE]).split_once('@')
-        && !names_ports(&flags)
+    let exposed = build.exposed_ports(&digest).await?;
+    if let Some(app) = existing.as_ref().filter(|_| !names_ports(&flags))
+        && let Some((_, before)) = app.labels.of(IMAGE).and_then(|image| image.split_once('@'))
     {
-        check_ports(&app, &build.exposed_ports(before).await?, &exposed)?;
+        check_ports(app, &build.exposed_ports(before).await?, &exposed)?;
     }
-    let mut options = port_options(&flags, action, &exposed, has_ports)?;
+    lead_to_port(&mut preset, &flags, existing.as_ref(), &exposed)?;
     let is_new_and_single =
-        action == Action::Create && !starts_with_any(&flags.app_options, &CHOICES_OF_REPLICAS);
-    options.extend(is_new_and_single.then(|| format!("--label={KEEP_FILES}=true")));
+        existing.is_none() && !starts_with_any(&flags.app_options, &CHOICES_OF_REPLICAS);
+    preset.labels.extend(is_new_and_single.then(|| (KEEP_FILES, true.to_string())));
     if is_new_and_single && !starts_with_any(&flags.app_options, &CHOICES_OF_VOLUMES) {
         for path in build.volumes(&digest).await? {
             let volume = format!("{}_{:.60}", build.tag.name, image_name(&path));
             errln!("the image's VOLUME {} becomes the volume {volume}", escape(&path));
-            options.push(format!("--volume={volume}:{path}"));
+            preset.volumes.push(Mount::of_volume(&volume, &path).map_err(Failure::new)?);
         }
     }
-    options.extend(flags.domain_rm.iter().map(|name| format!("--domain-rm={name}")));
-    options.push(format!("--label={IMAGE}={}@{digest}", build.tag));
-    options.extend(flags.app_options);
+    preset.labels.push((IMAGE, format!("{}@{digest}", build.tag)));
     // The tag moves only after a success, so the command waits for that.
     let change = flags.change.waiting_if(!build.is_released(&digest));
-    from_options::deploy(action, (&id, &build.tag.to_string()), options, change).await?;
+    options.deploy(preset, change).await?;
     build.release(&digest).await.map(|()| id)
 }
 
 /// Fails for one with an outside image: a folder that happens to be named `db` must not replace the database.
-async fn existing_app(marathon: &str, id: &str) -> Result<Option<Value>, Failure> {
-    let mut answer: Value = match Api::marathon(marathon).get(&format!("/v2/apps{id}")).await {
+async fn existing_app(marathon: &str, id: &str) -> Result<Option<App>, Failure> {
+    let app = match marathon::app(&Api::marathon(marathon), id).await {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => return Ok(None),
         answer => answer?,
     };
-    match ImageName::parse(text(&answer["app"]["container"]["docker"]["image"])).is_ok_and(|it| it.is_of_cluster()) {
-        true => Ok(Some(answer["app"].take())),
+    match ImageName::parse(&app.container.docker.image).is_ok_and(|it| it.is_of_cluster()) {
+        true => Ok(Some(app)),
         false => Err(Failure::new(format!("the app {id} exists, and has no image of this cluster"))
             .hint(format!("choose another name with --project-name, or use `meros build` and `meros app update {id} --image`"))),
     }
 }
 
 /// Refuses to replace a version that answers with one that listens elsewhere.
-fn check_ports(app: &Value, exposed_before: &[u16], exposed: &[u16]) -> Result<(), Failure> {
+fn check_ports(app: &App, exposed_before: &[u16], exposed: &[u16]) -> Result<(), Failure> {
     let is_used =
-        |port: u16| items(&app["container"]["portMappings"]).any(|it| it["containerPort"] == port);
+        |port: u16| app.container.port_mappings.iter().any(|it| *it.container_port == port);
     let gone = exposed_before.iter().find(|it| is_used(**it) && !exposed.contains(it));
     match (gone, exposed.first()) {
         (Some(old), Some(new)) => Err(Failure::new(format!("the app is reached at port {old}, which the image no longer exposes"))
@@ -121,26 +121,35 @@ fn starts_with_any(options: &[String], starts: &[&str]) -> bool {
 }
 
 /// Domains lead to the image's port. Without any, a new app gets a port of each instance's host.
-fn port_options(
+fn lead_to_port(
+    preset: &mut Preset,
     flags: &Flags,
-    action: Action,
+    existing: Option<&App>,
     exposed: &[u16],
-    has_ports: bool,
-) -> Result<Vec<String>, Failure> {
-    let port = WEB_PORTS.iter().find(|it| exposed.contains(it)).or(exposed.first());
-    let is_chosen = has_ports || chooses_ports(&flags.app_options);
-    if flags.domain.is_empty() {
-        let port = port.filter(|_| action == Action::Create && !is_chosen);
-        return Ok(Vec::from_iter(port.map(|port| format!("--publish=mode=host,target={port}"))));
+) -> Result<(), Failure> {
+    let port = WEB_PORTS.iter().find(|it| exposed.contains(it)).or(exposed.first()).copied();
+    let is_chosen = existing.is_some_and(|app| !app.container.port_mappings.is_empty())
+        || chooses_ports(&flags.app_options);
+    if flags.domain.is_empty() && existing.is_none() && !is_chosen {
+        preset.published = port.map(Published::on_own_agent);
     }
-    let option = |text: &String| {
-        let parsed = domain(text).map_err(|why| Failure::new(format!("--domain {text}: {why}")))?;
-        match port {
-            _ if parsed.has_port() || is_chosen => Ok(format!("--domain={}", parsed.with_port())),
-            Some(port) => Ok(format!("--domain={}:{port}", parsed.with_port())),
-            None => Err(Failure::new("the image exposes no port for the domain")
-                .hint(format!("add EXPOSE to the Dockerfile, or write --domain {text}:PORT"))),
-        }
-    };
-    flags.domain.iter().map(option).collect()
+    for domain in domains("--domain", &flags.domain)? {
+        preset.domains.push(match port {
+            _ if domain.has_port() || is_chosen => domain,
+            Some(port) => domain.at_port(port),
+            None => {
+                let hint = format!(
+                    "add EXPOSE to the Dockerfile, or write --domain {}:PORT",
+                    domain.with_port()
+                );
+                return Err(Failure::new("the image exposes no port for the domain").hint(hint));
+            }
+        });
+    }
+    Ok(())
+}
+
+fn domains(option: &str, values: &[String]) -> Result<Vec<Domain>, Failure> {
+    let parse = |text| domain(text).map_err(|why| Failure::new(format!("{option} {text}: {why}")));
+    values.iter().flat_map(|value| value.split(',')).map(parse).collect()
 }

@@ -5,11 +5,14 @@
 mod defaults;
 
 use meros_api::previews::Preview;
+use meros_api::workload::Labels;
 use meros_cli_images::build::CACHE_VOLUME;
 use meros_cli_shared::client::addresses::{BatchAddress, Cluster};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::credential::Credential;
+use meros_cli_shared::client::with_json::WithJson;
 use meros_cli_shared::cluster::found::members_of;
+use meros_cli_shared::cluster::jobs;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::cluster::statuses::Kind as AppKind;
 use meros_cli_shared::failure::Failure;
@@ -17,7 +20,6 @@ use meros_cli_shared::objects::Objects;
 use meros_cli_shared::output::format::yaml;
 use meros_cli_shared::output::raw;
 use meros_cli_shared::output::warnings::warn;
-use meros_cli_tasks::job;
 use meros_draft::json::text;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::secret::Config;
@@ -122,7 +124,7 @@ fn is_derived(object: &Object) -> bool {
 async fn apps(marathon: &Api) -> Result<Vec<Value>, Failure> {
     let mut documents = Vec::new();
     for found in members_of(&marathon.get("/v2/groups").await?) {
-        if is_exported(&found.definition, '/') {
+        if is_exported(&found.id, found.workload()?.labels(), '/') {
             let path =
                 if found.kind == AppKind::Pod { "/v2/preview/pods" } else { "/v2/preview/apps" };
             documents
@@ -135,15 +137,16 @@ async fn apps(marathon: &Api) -> Result<Vec<Value>, Failure> {
 async fn jobs(batch: &Api) -> Result<Vec<Value>, Failure> {
     let mut documents = Vec::new();
     // A job of `meros job run` without a name deletes itself.
-    for job in
-        job::report::all(batch).await?.into_iter().filter(|it| it["deleteAfterSeconds"].is_null())
-    {
-        match (is_exported(&job, '.'), text(&job["api"])) {
+    for WithJson { typed, json: job } in jobs::beginning_with(batch, "").await? {
+        if typed.delete_after_seconds.is_given() {
+            continue;
+        }
+        match (is_exported(&typed.id, &typed.labels, '.'), typed.api.as_str()) {
             (false, _) => {}
             (true, "native") => documents
                 .push(shortest(batch, "/v1/batch/preview", defaults::forms_of_job(job)).await?),
             (true, api) => {
-                warn(&format!("{} is left out: it is a job of the API {api}", text(&job["id"])));
+                warn(&format!("{} is left out: it is a job of the API {api}", typed.id));
             }
         }
     }
@@ -151,9 +154,8 @@ async fn jobs(batch: &Api) -> Result<Vec<Value>, Failure> {
 }
 
 /// `separator` stands between a project and a service in its id.
-fn is_exported(definition: &Value, separator: char) -> bool {
-    let id = text(&definition["id"]);
-    let is_service = definition["labels"][COMPOSE_SERVICE].is_string();
+fn is_exported(id: &str, labels: &Labels, separator: char) -> bool {
+    let is_service = labels.contains_key(COMPOSE_SERVICE);
     if is_service && namespace::lists(id) {
         let project = id.rsplit_once(separator).unwrap_or_default().0.replace('.', "/");
         warn(&format!(

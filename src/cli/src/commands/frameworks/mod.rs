@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::Agents;
-use meros_cli_shared::cluster::frameworks::{Framework, Frameworks, find};
+use meros_cli_shared::cluster::frameworks::Frameworks;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
@@ -17,9 +17,6 @@ use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::{elapsed, number};
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
-use meros_draft::json::items;
-use serde::Deserialize;
-use serde_json::Value;
 
 /// Subcommands of `meros framework`.
 #[derive(Debug, Subcommand)]
@@ -84,14 +81,14 @@ pub(crate) async fn run(order: Order) -> Result<(), Failure> {
 }
 
 async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Result<(), Failure> {
-    let all: Value = master.get("/frameworks").await?;
-    let found = find(&all, wanted)?;
-    let (id, name) = (&found["id"], found["name"].as_str().unwrap_or_default());
+    let all: Frameworks = master.get("/frameworks").await?;
+    let found = all.find(wanted)?;
+    let (id, name) = (&found.id, found.name.as_str());
     // The masters append its namespace to the name of a member's framework.
     if id != wanted && name != meros_namespaces::framework_name(wanted, namespace::name()) {
         confirmation.change_by_short_name(wanted, name)?;
     }
-    let tasks = items(&found["tasks"]).len();
+    let tasks = found.tasks.len();
     if tasks > 0 {
         confirmation.ask_or_warn(&format!("this ends all tasks of {name}, which has {tasks}"))?;
     }
@@ -103,38 +100,32 @@ async fn teardown(master: &Api, wanted: &str, confirmation: Confirmation) -> Res
 
 async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
-    let all: Value = master.get("/frameworks").await?;
-    let found = find(&all, wanted)?;
+    let all: Frameworks = master.get("/frameworks").await?;
+    let framework = all.find(wanted)?;
     if listing.format.is_data() {
-        listing.format.print(found);
+        listing.format.print(&framework.json);
         return Ok(());
     }
-    let framework = Framework::deserialize(found)
-        .map_err(|error| Failure::new(format!("unexpected answer of the master: {error}")))?;
-    let text = |name: &str| found[name].as_str().unwrap_or_default().to_owned();
     let used = &framework.used_resources;
-    let timeout = found["failover_timeout"].as_f64().unwrap_or_default();
-    let failover = Duration::try_from_secs_f64(timeout).map_or("for ever".to_owned(), elapsed);
+    let failover = Duration::try_from_secs_f64(framework.failover_timeout)
+        .map_or("for ever".to_owned(), elapsed);
     facts::print([
         ("id", framework.id.clone()),
         ("name", framework.name.clone()),
         ("state", framework.state().to_owned()),
-        ("roles", framework.roles()),
-        ("user", text("user")),
-        ("principal", text("principal")),
-        ("page", text("webui_url")),
+        ("roles", framework.roles().join(",")),
+        ("user", framework.user.clone()),
+        ("principal", framework.principal.clone().unwrap_or_default()),
+        ("page", framework.webui_url.clone().unwrap_or_default()),
         ("failover", failover),
         ("in use", format!("{} cpus, {} MiB", number(used.cpus), number(used.mem))),
     ]);
     outln!();
     let agents = Agents::of(&master).await?;
     let mut table = Table::new(&["TASK", "STATE", "AGENT"]);
-    for task in
-        framework.tasks.iter().chain(found["completed_tasks"].as_array().into_iter().flatten())
-    {
-        let cell = |name: &str| task[name].as_str().unwrap_or_default().to_owned();
-        let agent = agents.find(&cell("slave_id")).map(|agent| agent.hostname.clone());
-        table.row(vec![cell("id"), cell("state"), agent.unwrap_or_else(|| cell("slave_id"))]);
+    for task in framework.tasks.iter().chain(&framework.completed_tasks) {
+        let agent = agents.find(&task.slave_id).map_or(&task.slave_id, |agent| &agent.hostname);
+        table.row(vec![task.id.clone(), task.state.clone(), agent.clone()]);
     }
     table.print("no tasks");
     Ok(())
@@ -142,19 +133,18 @@ async fn show(wanted: &str, listing: &Listing) -> Result<(), Failure> {
 
 async fn list(quiet: Quiet, listing: Listing) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
+    let mut all = master.get::<Frameworks>("/frameworks").await?.frameworks;
+    all.retain(|framework| framework.is_listed());
     if listing.format.is_data() {
-        let all: Value = master.get("/frameworks").await?;
-        let is_listed = |it: &&Value| Framework::deserialize(*it).is_ok_and(|it| it.is_listed());
-        listing.format.print(&items(&all["frameworks"]).filter(is_listed).cloned().collect());
+        listing.format.print(&all.into_iter().map(|framework| framework.json).collect());
         return Ok(());
     }
     let mut table =
         Table::new(&["FRAMEWORK", "NAME", "STATE", "ROLES", "TASKS", "CPUS", "MEM(MiB)"])
             .wide(listing.format, &["DISK(MiB)"]);
-    let all = master.get::<Frameworks>("/frameworks").await?.frameworks;
-    for framework in all.into_iter().filter(Framework::is_listed) {
+    for framework in all.into_iter().map(|framework| framework.typed) {
         let state = framework.state().to_owned();
-        let roles = framework.roles();
+        let roles = framework.roles().join(",");
         let used = framework.used_resources;
         table.row(vec![
             framework.id,

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use meros_cli_shared::client::addresses::BatchAddress;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::client::with_json::WithJson;
 use meros_cli_shared::cluster::agents::{Agent, Agents, State};
+use meros_cli_shared::cluster::marathon::{INFO, Info};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::numbers::{elapsed, number};
 use meros_cli_shared::output::table::{colours, painted};
 use meros_sdk::http::StatusCode;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -23,15 +24,6 @@ pub(crate) struct Flags {
     // The master asks the batch framework. Scripts may still give its address.
     #[command(flatten)]
     _batch: BatchAddress,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Info {
-    version: String,
-    leader: Option<String>,
-    #[serde(rename = "frameworkId")]
-    framework_id: Option<String>,
 }
 
 /// Prints the state of master, agents, tasks and Marathon. Fails if the master can't be reached.
@@ -46,14 +38,14 @@ pub(crate) async fn run(Flags { listing, .. }: Flags) -> Result<(), Failure> {
     };
     // Marathon is optional: a cluster may run other frameworks only.
     let marathon_api = Api::marathon(&listing.cluster.marathon);
-    let marathon = marathon_api.get::<Value>("/v2/info").await;
+    let marathon = marathon_api.get::<WithJson<Info>>(INFO).await;
     let info = marathon.as_ref().ok();
-    let marathon_id = info.map(|info| info["frameworkId"].as_str().unwrap_or_default());
+    let marathon_id = info.map(|info| info.framework_id.as_deref().unwrap_or_default());
     let list = attention::read(&master, marathon_id).await;
     if listing.format.is_data() {
         listing.format.print(&json!({
             "master": metrics.ok(),
-            "marathon": marathon.ok(),
+            "marathon": info.map(|info| &info.json),
             "attention": list.problems,
             "unchecked": list.unchecked,
         }));
@@ -67,8 +59,8 @@ pub(crate) async fn run(Flags { listing, .. }: Flags) -> Result<(), Failure> {
             state(true, "active", "")
         ),
     }
-    match marathon.map(serde_json::from_value::<Info>) {
-        Ok(Ok(info)) => outln!(
+    match marathon.map(|info| info.typed) {
+        Ok(info) => outln!(
             "marathon    {}  {}  version {}, framework {}",
             info.leader.as_deref().unwrap_or("no leader"),
             state(info.framework_id.is_some(), "active", "disconnected"),
@@ -76,7 +68,7 @@ pub(crate) async fn run(Flags { listing, .. }: Flags) -> Result<(), Failure> {
             info.framework_id.as_deref().unwrap_or("not registered yet")
         ),
         Err(failure) if failure.is_answer() => outln!("marathon    {failure}"),
-        Ok(Err(_)) | Err(_) => outln!("marathon    none at {}", listing.cluster.marathon),
+        Err(_) => outln!("marathon    none at {}", listing.cluster.marathon),
     }
     attention::print(&list, listing.format);
     Ok(())

@@ -24,9 +24,7 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::{job, task};
-use meros_draft::json::items;
 use meros_sdk::http::StatusCode;
-use serde_json::Value;
 
 use super::{agent, masters, status};
 
@@ -49,10 +47,9 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let Flags { name, detail, listing, .. } = &flags;
     let (master, marathon) =
         (Api::master(&listing.cluster.master), Api::marathon(&listing.cluster.marathon));
-    let known = master.get::<Value>(frameworks::WITHOUT_TASKS).await;
-    let all = known.as_ref().unwrap_or(&Value::Null);
-    let is_running = |it: &Value| items(&all["frameworks"]).any(|other| other["id"] == it["id"]);
-    if frameworks::named(all, name).is_some_and(is_running) {
+    let (known, none) = (frameworks::Frameworks::without_tasks(&master).await, Default::default());
+    let all = known.as_ref().unwrap_or(&none);
+    if all.named(name).is_some_and(|it| all.has(&it.id)) {
         return framework::run(name, detail.as_deref(), listing).await;
     }
     let found = match detail {
@@ -68,16 +65,14 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     let job = &namespace::job_id(&job_of_service(job));
     let (whole_job, unread_jobs) = match job::whole_id(&flags.batch.api(), job).await {
         Ok(whole) => (Some(whole), None),
-        Err(failure) => (
-            None,
-            Some(failure).filter(|it| is_unread(it) && frameworks::runs(all, frameworks::BATCH)),
-        ),
+        Err(failure) => {
+            (None, Some(failure).filter(|it| is_unread(it) && all.runs(frameworks::BATCH)))
+        }
     };
     if whole_job.as_ref() == Some(job) {
         return flags.explain_job(job, run).await;
     }
-    let has_ended = items(&all["completed_frameworks"]).any(|it| it["name"] == **name);
-    if has_ended || frameworks::named(all, name).is_some() {
+    if all.has_ended(name) || all.named(name).is_some() {
         return framework::run(name, detail.as_deref(), listing).await;
     }
     if detail.is_none() && flags.explain_other(&master, &marathon).await? {
@@ -95,7 +90,7 @@ pub(crate) async fn run(flags: Flags) -> Result<(), Failure> {
     {
         return Ok(());
     }
-    if !is_its_group && frameworks::is_short_name(all, name) {
+    if !is_its_group && all.is_short_name(name) {
         return framework::run(name, detail.as_deref(), listing).await;
     }
     match (found, whole_job) {

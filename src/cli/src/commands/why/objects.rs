@@ -1,14 +1,16 @@
 //! Explains namespaces, secrets, configs, volumes, tokens, and networks with their rules and pools. It prints no value.
 
+use meros_api::workload::Workload;
 use meros_cli_objects::{namespace, quota};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::marathon;
 use meros_cli_shared::cluster::namespace::chosen;
 use meros_cli_shared::objects::{Objects, cell};
 use meros_cli_shared::output::facts;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::numbers::age_of;
-use meros_draft::json::{items, text};
+use meros_draft::json::text;
 use meros_namespaces::Namespace;
 use meros_objects::kinds::alert_receiver::{ClusterReceiver, Receiver};
 use meros_objects::kinds::network::Network;
@@ -21,7 +23,7 @@ use meros_objects::{DEFAULT_NAMESPACE, Kind, Object, Spec};
 use meros_proto::time::Timestamp;
 use meros_runtime::clock::Clock;
 use meros_secrets::Reference;
-use serde_json::{Value, json};
+use serde_json::json;
 
 const KINDS: [Kind; 10] = [
     Namespace::KIND,
@@ -158,25 +160,21 @@ fn token_state(token: &Object) -> &'static str {
 /// The apps and pods that name a secret or config.
 async fn users(cluster: &Cluster, object: &Object) -> String {
     let (marathon, key) = (Api::marathon(&cluster.marathon), &object.key);
-    let apps: Value = match marathon.get("/v2/apps").await {
-        Ok(apps) => apps,
+    let all = match marathon::definitions(&marathon).await {
+        Ok(all) => all,
         Err(failure) => return format!("unknown: {}", failure.what()),
     };
-    let pods: Value = marathon.get("/v2/pods").await.unwrap_or_default();
     let namespaces = all_of(cluster, Namespace::KIND).await;
-    let is_meant = |entry: &Value| {
-        text(&entry["source"]).parse::<Reference>().is_ok_and(|it| {
+    let is_meant = |source: &str| {
+        source.parse::<Reference>().is_ok_and(|it| {
             it.store.kind() == Some(&*key.kind) && it.name_in(&key.namespace) == key.name
         })
     };
-    let uses = |app: &&Value| {
-        let group = text(&app["id"]).trim_start_matches('/').split_once('/').map(|it| it.0);
+    let uses = |app: &&Workload| {
+        let group = app.id().trim_start_matches('/').split_once('/').map(|it| it.0);
         let own = group.filter(|name| namespaces.iter().any(|it| it.key.name == *name));
-        own.unwrap_or(DEFAULT_NAMESPACE) == key.namespace
-            && app["secrets"].as_object().is_some_and(|all| all.values().any(is_meant))
+        own.unwrap_or(DEFAULT_NAMESPACE) == key.namespace && app.secrets().into_iter().any(is_meant)
     };
-    let ids = Vec::from_iter(
-        items(&apps["apps"]).chain(items(&pods)).filter(uses).map(|it| text(&it["id"])),
-    );
+    let ids = Vec::from_iter(all.iter().filter(uses).map(Workload::id));
     if ids.is_empty() { "no app or pod".to_owned() } else { ids.join("\n") }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::frameworks::Frameworks;
 use meros_cli_shared::cluster::task_groups::Outside;
 use meros_cli_shared::cluster::tasks::{Task, Tasks};
 use meros_cli_shared::output::format::Format;
@@ -10,11 +11,11 @@ use meros_cli_shared::output::numbers::age;
 use meros_cli_shared::output::table::state_in_words;
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_tasks::task;
-use meros_draft::json::items;
+use meros_proto::v1::master::response::GetTasks;
 use serde_json::{Value, json};
 
 /// Returns whether a framework has tasks or a demand with this name.
-pub(super) async fn run(master: &Api, frameworks: &Value, name: &str, format: Format) -> bool {
+pub(super) async fn run(master: &Api, frameworks: &Frameworks, name: &str, format: Format) -> bool {
     let all = Outside::all(master, frameworks).await;
     let tasks =
         if all.is_empty() { Vec::new() } else { Tasks::of(master).await.unwrap_or_default().tasks };
@@ -75,10 +76,12 @@ fn has_failed(task: &Task) -> bool {
 async fn print_failure(master: &Api, task: &Task) {
     let ago = task.changed_at().map(age).unwrap_or_default();
     // Only the operator API has the messages of statuses.
-    let all = master.operator_call("get_tasks", Value::Null).await.unwrap_or_default();
-    let ended =
-        items(&all["get_tasks"]["completed_tasks"]).find(|it| it["task_id"]["value"] == task.id);
-    let message = ended.and_then(|it| items(&it["statuses"]).last()?["message"].as_str());
+    let all: GetTasks = master.operator_query("get_tasks", Value::Null).await.unwrap_or_default();
+    let ended = all
+        .completed_tasks
+        .iter()
+        .find(|it| it.task_id.as_ref().is_some_and(|id| id.value() == task.id));
+    let message = ended.and_then(|it| it.statuses.last()?.message.as_deref());
     let cause = message.unwrap_or(state_in_words(&task.state));
     outln!("  last failure, {ago} ago: {}: {}", escape(&task.id), escape(cause));
     task::show::print_quote(&task.id, &task::show::last_lines(master, &task.id).await);

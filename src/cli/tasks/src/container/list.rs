@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use futures_util::{StreamExt, stream};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::agents::{Agent, Agents};
-use meros_cli_shared::cluster::container_ids::{AGENTS_AT_ONCE, WITH_LAUNCHED};
+use meros_cli_shared::cluster::container_ids::{AGENTS_AT_ONCE, Entry, WITH_LAUNCHED};
 use meros_cli_shared::cluster::containers::container_of;
 use meros_cli_shared::cluster::tasks::{Task, Tasks};
 use meros_cli_shared::cluster::{namespace, which};
@@ -13,9 +13,10 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::age;
 use meros_cli_shared::output::table::Table;
-use meros_draft::json::{items, text};
 use meros_proto::time::Timestamp;
-use serde_json::{Value, json};
+use meros_proto::v1::agent::response::GetContainers;
+use meros_proto::v1::agent::response::get_containers::Container;
+use serde_json::json;
 
 /// When a container was started, and the restarts of its task.
 type History = (Option<Timestamp>, Option<u64>);
@@ -43,12 +44,12 @@ pub(super) async fn run(Flags { agent, quiet, listing }: Flags) -> Result<(), Fa
         if has_columns || is_limited { histories(&master).await } else { HashMap::new() };
     let ask = async |agent: Agent| {
         let (api, all) = (agent.api(), json!({"show_nested": true, "show_standalone": true}));
-        let answer = api.operator_call("get_containers", all).await;
-        let is_launched = |it: &Value| it["executor_id"].is_null();
-        let mut listed = answer.iter().flat_map(|it| items(&it["get_containers"]["containers"]));
-        let launched = match has_columns && listed.any(is_launched) {
+        let answer = api.operator_query::<GetContainers>("get_containers", all).await;
+        let answer = answer.map(|it| it.containers);
+        let has_launched = answer.iter().flatten().any(|it| it.executor_id.is_none());
+        let launched: Vec<Entry> = match has_columns && has_launched {
             true => api.get(WITH_LAUNCHED).await.unwrap_or_default(),
-            false => Value::Null,
+            false => Vec::new(),
         };
         (answer, launched, agent)
     };
@@ -57,14 +58,15 @@ pub(super) async fn run(Flags { agent, quiet, listing }: Flags) -> Result<(), Fa
         Table::new(&["CONTAINER", "AGENT", "HOST", "KIND", "EXECUTOR", "PID", "RESTARTS", "AGE"]);
     let (mut all, mut result) = (Vec::new(), Ok(()));
     for (answer, launched, agent) in answers {
-        let starts = HashMap::<_, _>::from_iter(items(&launched).filter_map(|it| {
-            Some((text(&it["container_id"]), Timestamp::from_secs_f64(it["since"].as_f64()?)))
-        }));
+        let starts = launched
+            .into_iter()
+            .filter_map(|it| Some((it.container_id, Timestamp::from_secs_f64(it.since?))));
+        let starts = HashMap::<_, _>::from_iter(starts);
         let answer = answer.unwrap_or_else(|failure| {
             result = Err(failure.about(&format!("agent {}", agent.title())));
-            Value::Null
+            Vec::new()
         });
-        for container in items(&answer["get_containers"]["containers"]) {
+        for container in &answer {
             let mut row = row(container, &agent);
             if is_limited && !of_tasks.contains_key(row[0].split('.').next().unwrap_or_default()) {
                 continue;
@@ -74,7 +76,7 @@ pub(super) async fn run(Flags { agent, quiet, listing }: Flags) -> Result<(), Fa
             row.push(restarts.map_or("-".to_owned(), |count| count.to_string()));
             row.push(start.map_or("-".to_owned(), age));
             table.row(row);
-            let mut shown = container.clone();
+            let mut shown = json!(container);
             if let Some(fields) = shown.as_object_mut() {
                 fields.insert("agent_id".to_owned(), json!({"value": agent.id}));
             }
@@ -101,18 +103,17 @@ async fn histories(master: &Api) -> HashMap<String, History> {
     all
 }
 
-fn row(container: &Value, agent: &Agent) -> Vec<String> {
-    let id = &container["container_id"];
-    let lineage = std::iter::successors(Some(id), |it| it.get("parent"));
-    let mut names = Vec::from_iter(lineage.map(|it| text(&it["value"])));
+fn row(container: &Container, agent: &Agent) -> Vec<String> {
+    let lineage = std::iter::successors(container.container_id.as_ref(), |it| it.parent.as_deref());
+    let mut names = Vec::from_iter(lineage.map(|it| it.value()));
     names.reverse();
-    let executor = container["executor_id"]["value"].as_str();
+    let executor = container.executor_id.as_ref().map(|it| it.value());
     let kind = match (names.len(), executor) {
         (2.., _) => "nested",
         (_, Some(_)) => "executor",
         (_, None) => "standalone",
     };
-    let pid = container["container_status"]["executor_pid"].as_u64();
+    let pid = container.container_status.as_ref().and_then(|it| it.executor_pid);
     let pid = pid.map_or("-".to_owned(), |it| it.to_string());
     [&*names.join("."), agent.short_id(), &agent.hostname, kind, executor.unwrap_or("-"), &pid]
         .map(str::to_owned)

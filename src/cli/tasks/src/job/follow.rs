@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use meros_api::jobs::{Attempt, Run};
+use meros_api::workload::Job;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::outage::outlast;
 use meros_cli_shared::cluster::pulls::Pulls;
@@ -11,7 +12,6 @@ use meros_cli_shared::failure::{EXIT_FAILED, Failure};
 use meros_cli_shared::output::terminal::escape;
 use meros_cli_shared::output::watch::next_change;
 use meros_sdk::http::Streaming;
-use serde_json::Value;
 
 use super::{job_path, report, run_path, title};
 use crate::logs::{Followers, Lines, Output, POLL_INTERVAL, Source, Style, TaskKey};
@@ -104,7 +104,7 @@ pub(super) fn result_of(run: &Run) -> Result<(), Failure> {
 }
 
 /// Of the attempts that are launched and haven't started. `job` is read when the first one needs its image.
-async fn follow_pulls(batch: &Api, run: &Run, job: &mut Option<Value>, pulls: &mut Pulls) {
+async fn follow_pulls(batch: &Api, run: &Run, job: &mut Option<Job>, pulls: &mut Pulls) {
     let is_staging = |it: &&Attempt| {
         it.launched_at.is_some() && it.started_at.is_none() && it.ended_at.is_none()
     };
@@ -112,7 +112,7 @@ async fn follow_pulls(batch: &Api, run: &Run, job: &mut Option<Value>, pulls: &m
         if job.is_none() {
             *job = Some(batch.get(&job_path(&run.job)).await.unwrap_or_default());
         }
-        let image = job.as_ref().and_then(|job| job["task"]["docker"]["image"].as_str());
+        let image = job.as_ref().and_then(|job| job.task.docker.image.text());
         pulls.follow(
             attempt.agent_id.as_deref().unwrap_or_default(),
             &BTreeSet::from_iter(image),

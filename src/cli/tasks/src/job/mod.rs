@@ -13,14 +13,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
-use meros_api::jobs::{JobStatus, Run};
+use meros_api::jobs::Run;
+use meros_api::workload::Job;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::jobs;
 use meros_cli_shared::cluster::names;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::terminal::escape;
-use meros_draft::json::items;
 use meros_proto::error_code::ErrorCode;
 use meros_sdk::http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -297,9 +298,8 @@ pub async fn whole_id(batch: &Api, wanted: &str) -> Result<String, Failure> {
         Err(failure) if failure.has_status(StatusCode::NOT_FOUND) => {}
         answer => return answer.map(|_| wanted.to_owned()),
     }
-    // Ids are sorted, so those with this beginning come right after it.
-    let page = report::page_after(batch, wanted).await?;
-    let ids = items(&page["jobs"]).map(|job| text(&job["id"])).collect();
+    let ids =
+        jobs::beginning_with(batch, wanted).await?.iter().map(|job| job.id.to_string()).collect();
     let found = names::find(("job", "job list"), wanted, ids, |id| vec![id]);
     found.map_err(|failure| match wanted.parse::<u64>() {
         Ok(run) => failure.hint(format!("a run's number follows its job's id: JOB {run}")),
@@ -310,13 +310,13 @@ pub async fn whole_id(batch: &Api, wanted: &str) -> Result<String, Failure> {
 impl RunName {
     /// The run with its attempts.
     async fn get(&self, batch: &Api) -> Result<Run, Failure> {
-        let job: Value = batch.get(&job_path(&self.job)).await?;
+        let job: Job = batch.get(&job_path(&self.job)).await?;
         self.get_of(batch, &job).await
     }
 
     /// The same if the job was read already.
-    async fn get_of(&self, batch: &Api, job: &Value) -> Result<Run, Failure> {
-        let id = self.run.or(JobStatus::of(job).last_run.map(|run| run.id));
+    async fn get_of(&self, batch: &Api, job: &Job) -> Result<Run, Failure> {
+        let id = self.run.or(job.state().last_run.map(|run| run.id));
         let id = id.ok_or_else(|| Failure::new(format!("{} has not run yet", self.job)))?;
         let run: Run = batch.get(&run_path(id)).await?;
         if run.job != self.job {
@@ -328,8 +328,8 @@ impl RunName {
 
 /// Whether the job has active runs, and none of them has started a task. Such a run may wait for ever.
 async fn only_waits(batch: &Api, job: &str) -> Result<bool, Failure> {
-    let shown: Value = batch.get(&job_path(job)).await?;
-    let active = JobStatus::of(&shown).active_runs;
+    let shown: Job = batch.get(&job_path(job)).await?;
+    let active = shown.state().active_runs;
     let has_runs = !active.is_empty();
     for id in active {
         let run: Run = batch.get(&format!("{}?attempts=false", run_path(id))).await?;
@@ -360,9 +360,10 @@ async fn wait(
 }
 
 async fn stop(batch: &Api, job: &str, only: Option<u64>) -> Result<(), Failure> {
-    let shown: Value = batch.get(&job_path(job)).await?;
+    let shown: Job = batch.get(&job_path(job)).await?;
     // The newest first, so that no queued run starts meanwhile.
-    let runs: Vec<_> = JobStatus::of(&shown)
+    let runs: Vec<_> = shown
+        .state()
         .active_runs
         .into_iter()
         .rev()

@@ -1,16 +1,16 @@
 //! `meros job list`, `history` and `why`.
 
-use meros_api::jobs::{JobStatus, Run, Runs};
+use meros_api::jobs::{Run, Runs};
+use meros_api::workload::Job;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::demand::Demands;
+use meros_cli_shared::cluster::jobs;
 use meros_cli_shared::cluster::namespace;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::format::Format;
 use meros_cli_shared::output::listing::Quiet;
 use meros_cli_shared::output::table::Table;
 use meros_cli_shared::output::terminal::escape;
-use meros_draft::json::items;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::{RunName, job_path, text, title};
@@ -24,45 +24,28 @@ pub(super) async fn list(
     quiet: Quiet,
     format: Format,
 ) -> Result<(), Failure> {
-    let mut jobs = all(batch).await?;
-    jobs.retain(|job| text(&job["id"]).contains(filter) && namespace::lists(&text(&job["id"])));
+    let mut jobs = jobs::beginning_with(batch, "").await?;
+    jobs.retain(|job| job.id.contains(filter) && namespace::lists(&job.id));
     if format.is_data() {
-        format.print(&jobs.into());
+        format.print(&jobs.into_iter().map(|job| job.json).collect());
         return Ok(());
     }
     let mut table =
         Table::new(&["JOB", "API", "LAST RUN", "SUCCEEDED", "FAILED", "NEXT RUN", "LAST START"])
             .wide(format, &["CPUS", "MEM(MiB)", "COMMAND"]);
     for job in &jobs {
-        let (status, mut row) = (JobStatus::of(job), cells(job, &["id", "api"]));
+        let (status, mut row) = (job.state(), vec![job.id.to_string(), job.api.to_string()]);
         let (state, started) =
             status.last_run.map_or(("-".to_owned(), None), |run| (run.state, run.started_at));
         row.extend([state, status.successes.to_string(), status.failures.to_string()]);
         row.extend([next_run(job), time(started.as_deref(), format)]);
-        row.extend(cells(&job["task"], &["cpus", "mem", "cmd"]));
+        row.extend(
+            [json!(job.task.cpus), json!(job.task.mem), json!(job.task.cmd)].iter().map(text),
+        );
         table.row(row);
     }
     table.print_unless(quiet, "no jobs");
     Ok(())
-}
-
-pub async fn all(batch: &Api) -> Result<Vec<Value>, Failure> {
-    let (mut jobs, mut next) = (Vec::new(), Some(String::new()));
-    while let Some(after) = next {
-        let page = page_after(batch, &after).await?;
-        jobs.extend(items(&page["jobs"]).cloned());
-        next = page["next"].as_str().map(str::to_owned);
-    }
-    Ok(jobs)
-}
-
-pub async fn page_after(batch: &Api, id: &str) -> Result<Value, Failure> {
-    batch
-        .get(&format!(
-            "/v1/batch/jobs?limit=1000&after={}",
-            utf8_percent_encode(id, NON_ALPHANUMERIC)
-        ))
-        .await
 }
 
 pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<(), Failure> {
@@ -95,18 +78,18 @@ pub(super) async fn history(batch: &Api, job: &str, format: Format) -> Result<()
 /// What [`why`] is made of: the job's status, and the run with its attempts.
 pub async fn explanation(batch: &Api, job: &str, run: Option<u64>) -> Result<Value, Failure> {
     let (name, shown) =
-        (RunName { job: job.to_owned(), run }, batch.get::<Value>(&job_path(job)).await?);
-    let has_run = run.is_some() || JobStatus::of(&shown).last_run.is_some();
+        (RunName { job: job.to_owned(), run }, batch.get::<Job>(&job_path(job)).await?);
+    let has_run = run.is_some() || shown.state().last_run.is_some();
     let run = if has_run { Some(name.get_of(batch, &shown).await?) } else { None };
-    Ok(json!({"id": job, "status": shown["status"], "run": run}))
+    Ok(json!({"id": job, "status": shown.status, "run": run}))
 }
 
 /// Explains the run, or the job's last one.
 pub async fn why(batch: &Api, master: &Api, job: &str, run: Option<u64>) -> Result<(), Failure> {
     let name = RunName { job: job.to_owned(), run };
-    let job: Value = batch.get(&job_path(&name.job)).await?;
+    let job: Job = batch.get(&job_path(&name.job)).await?;
     outln!("next run: {}", next_run(&job));
-    let status = JobStatus::of(&job);
+    let status = job.state();
     for (incident, what) in
         [(status.last_skipped, "skipped"), (status.last_undelivered, "notification failed")]
     {
@@ -160,16 +143,16 @@ pub async fn why(batch: &Api, master: &Api, job: &str, run: Option<u64>) -> Resu
     Ok(())
 }
 
-pub(super) fn next_run(job: &Value) -> String {
-    let status = JobStatus::of(job);
+pub(super) fn next_run(job: &Job) -> String {
+    let status = job.state();
     let parents = Vec::from_iter(status.waits_for_jobs.iter().map(|it| escape(it)));
     match status.next_run_at {
-        _ if job["suspended"] == true => "suspended".into(),
+        _ if *job.suspended => "suspended".into(),
         Some(time) => escape(&time).into_owned(),
         None if parents.is_empty() => "on request".into(),
         None => format!(
             "after {}",
-            parents.join(if job["after"]["need"] == "any" { " or " } else { " and " })
+            parents.join(if *job.after.need == "any" { " or " } else { " and " })
         ),
     }
 }
@@ -182,10 +165,6 @@ pub(super) fn progress(run: &Run) -> String {
         run.failed,
         run.running.unwrap_or_default()
     )
-}
-
-fn cells(object: &Value, keys: &[&str]) -> Vec<String> {
-    keys.iter().map(|key| text(&object[key])).collect()
 }
 
 fn time(at: Option<&str>, format: Format) -> String {

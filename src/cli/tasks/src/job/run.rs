@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meros_api::jobs::Run;
+use meros_api::workload::{JobTask, Parameter};
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::outage::{is_outage, outlast};
 use meros_cli_shared::cluster::joining;
@@ -17,11 +18,11 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::registry_auth::Login;
 use meros_draft::constraints::{Constraint, constraint};
-use meros_draft::json::items;
 use meros_draft::mounts::{self, Mount};
 use meros_draft::secrets::{self, Attachment};
 use meros_draft::{Draft, named_volumes, units};
 use meros_sdk::http::{Method, StatusCode};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::session::{Session, replace_entrypoint};
@@ -218,7 +219,12 @@ pub(super) async fn run(batch: &Api, master_address: &str, flags: Flags) -> Resu
                 match json {
                     true => outln!("{stored:#}"),
                     false => {
-                        outln!("submitted {job}; next run: {}", super::report::next_run(&stored));
+                        outln!(
+                            "submitted {job}; next run: {}",
+                            super::report::next_run(
+                                &serde_json::from_value(stored).unwrap_or_default()
+                            )
+                        );
                     }
                 }
                 return Ok(());
@@ -382,16 +388,18 @@ fn definition(
     for Constraint { text, warning, .. } in &settings.constraint {
         warning.iter().for_each(|warning| errln!("warning: --constraint {text}: {warning}"));
     }
-    let constraints = settings.constraint.into_iter().map(|it| it.value).filter(|it| !it.is_null());
+    let constraints =
+        settings.constraint.into_iter().map(|it| it.value).filter(|it| !it.is_empty());
     let is_temporary = settings.name.is_none() && settings.cron.is_none();
     let schedule = settings.cron.map(|cron| json!({"cron": cron, "timeZone": settings.time_zone}));
-    let mut app = Draft::of(json!({"container": {"docker": {"image": settings.image}}}));
+    let mut app = Draft::default();
+    app.edit("--image").container.docker.image.set_if_some(settings.image.clone());
     for mount in settings.volume.iter().chain(&settings.mount) {
         mount.add_to(&mut app, !settings.every_agent)?;
     }
-    let container = app.get("container").clone();
+    let container = app.container.clone();
     settings.secret.iter().chain(&settings.config).for_each(|it| it.add_to(&mut app, ""));
-    let mut task = json!({
+    let task = json!({
         "args": command,
         "fetch": fetches(&settings.file)?,
         "cpus": settings.cpus,
@@ -399,32 +407,32 @@ fn definition(
         "disk": settings.disk,
         "env": Value::from_iter(settings.env),
         "constraints": Value::from_iter(constraints),
-        "docker": settings.image.as_ref().map(|_| container["docker"].clone()),
+        "docker": settings.image.as_ref().map(|_| &container.docker),
         "timeLimitSeconds": settings.time_limit.map(|limit| limit.as_secs_f64()),
     });
-    if container["volumes"].is_array() {
-        task["docker"]["volumes"] = named_volumes::for_job(&container["volumes"]);
+    let mut task = JobTask::deserialize(task).map_err(|error| Failure::new(error.to_string()))?;
+    if let Some(volumes) = container.volumes.given() {
+        task.docker.volumes.set(named_volumes::for_job(volumes));
     }
-    meros_draft::networks::set_of_job(&mut task["docker"], &settings.network);
-    secrets::move_to_task(&app.definition(), &mut task);
+    if !settings.network.is_empty() {
+        meros_draft::networks::set_of_job(&mut task.docker, &settings.network);
+    }
+    secrets::move_to_task(&app, &mut task);
     if let [path, args @ ..] = command
         && settings.upload.is_none()
         && (path.starts_with("./") || path.starts_with("../"))
     {
-        task["env"]["JOB_SCRIPT"] = json!(script(path)?);
-        (task["cmd"], task["args"]) = (json!(RUN_SCRIPT), json!(args));
+        task.env.insert("JOB_SCRIPT".to_owned(), script(path)?);
+        (task.cmd, task.args) = (RUN_SCRIPT.into(), args.to_vec().into());
     }
-    // Earlier releases refuse these keys.
-    let grace = settings.time_limit_grace.map(|it| json!(it.as_secs_f64()));
-    for (key, value) in [("gpus", settings.gpus.map(Value::from)), ("timeLimitGraceSeconds", grace)]
-    {
-        value.into_iter().for_each(|value| task[key] = value);
-    }
+    task.gpus.set_if_some(settings.gpus);
+    task.time_limit_grace_seconds.set_if_some(settings.time_limit_grace.map(|it| it.as_secs_f64()));
     let has_files = !inputs.is_empty() || !settings.output.is_empty() || settings.keep_logs;
     if has_files {
         let outputs = settings.output.iter().map(|it| it.strip_prefix("./").unwrap_or(it));
-        (task["inputs"], task["outputs"]) = (inputs.into(), outputs.collect());
-        task["keepLogs"] = json!(settings.keep_logs);
+        task.inputs.set(inputs);
+        task.outputs.extend(outputs.map(str::to_owned));
+        task.keep_logs.set(settings.keep_logs);
     }
     if settings.is_session && settings.image.is_some() {
         replace_entrypoint(&mut task, command);
@@ -454,31 +462,26 @@ fn definition(
 
 /// In an image these are options of the container.
 fn set_process(
-    task: &mut Value,
+    task: &mut JobTask,
     user: Option<String>,
     workdir: Option<String>,
     shm_size: Option<String>,
 ) {
-    if task["docker"]["image"].is_string() {
+    if task.docker.image.is_given() {
         for (key, value) in [("user", user), ("workdir", workdir), ("shm-size", shm_size)] {
             if let Some(value) = value {
-                meros_draft::push(
-                    &mut task["docker"]["parameters"],
-                    json!({"key": key, "value": value}),
-                );
+                meros_draft::push(&mut task.docker.parameters, Parameter::new(key, &value));
             }
         }
         return;
     }
-    task["user"] = json!(user);
+    task.user.set_if_some(user);
     let Some(directory) = workdir else { return };
-    let script = task["cmd"]
-        .take()
-        .as_str()
-        .map(|line| ["sh", "-c", &format!(r#"{line} "$@""#), "sh"].map(Value::from));
-    let enter = ["sh", "-c", ENTER, "sh", &directory].into_iter().map(Value::from);
-    task["args"] =
-        enter.chain(script.into_iter().flatten()).chain(items(&task["args"]).cloned()).collect();
+    let shell = |script: &str| ["sh", "-c", script, "sh"].map(str::to_owned);
+    let script = task.cmd.text().map(|line| shell(&format!(r#"{line} "$@""#)));
+    task.cmd.unset();
+    let enter = shell(ENTER).into_iter().chain([directory]);
+    task.args.splice(..0, enter.chain(script.into_iter().flatten()));
 }
 
 /// Parses `NAME` or `name=NAME`.

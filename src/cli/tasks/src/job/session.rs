@@ -8,13 +8,13 @@
 use std::time::Duration;
 
 use meros_api::jobs::Run;
+use meros_api::workload::{JobTask, Parameter};
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::terminal::escape;
 use meros_proto::containers::ENTRYPOINT_VARIABLE;
 use meros_sdk::http::Method;
-use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{follow, run_path};
@@ -40,10 +40,10 @@ pub(super) struct Session {
 }
 
 /// Makes the `holder` of a session the whole command line of a task with an image.
-pub(super) fn replace_entrypoint(task: &mut Value, holder: &[String]) {
-    let parameter = json!({"key": "entrypoint", "value": holder[0]});
-    meros_draft::push(&mut task["docker"]["parameters"], parameter);
-    (task["args"], task["env"][ENTRYPOINT_VARIABLE]) = (json!(holder[1..]), json!(""));
+pub(super) fn replace_entrypoint(task: &mut JobTask, holder: &[String]) {
+    meros_draft::push(&mut task.docker.parameters, Parameter::new("entrypoint", &holder[0]));
+    task.args.set(&holder[1..]);
+    task.env.insert(ENTRYPOINT_VARIABLE.to_owned(), String::new());
 }
 
 impl Session {

@@ -25,7 +25,10 @@ pub(super) async fn run(batch: &Api, master: &Api, files: &[PathBuf]) -> Result<
         let answer = batch.call(Method::PUT, &job_path(&id), Some(&job)).await;
         let job = answer.map_err(|failure| failure.name_fields(locate))?;
         batch.print_warnings(&locate);
-        outln!("submitted {id}; next run: {}", report::next_run(&job));
+        outln!(
+            "submitted {id}; next run: {}",
+            report::next_run(&serde_json::from_value(job).unwrap_or_default())
+        );
     }
     Ok(())
 }

@@ -8,10 +8,10 @@ use meros_cli_shared::cluster::tasks::{app_of, is_named, job_of, shown_id};
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::confirmation::Confirmation;
 use meros_cli_shared::output::terminal::escape;
-use meros_draft::json::{items, text};
 use meros_sdk::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 
 #[derive(Debug, clap::Args)]
 pub struct Flags {
@@ -97,22 +97,15 @@ async fn find(marathon: &Api, name: &str, flags: &Flags) -> Result<Vec<Victim>, 
     }
     let mut victims = Vec::new();
     for member in owner.members() {
-        let (list, host) = match member.kind {
-            Kind::Pod => (
-                marathon.get::<Value>(&(member.path() + "::status")).await?["instances"].take(),
-                "agentHostname",
-            ),
-            _ => {
-                let path = format!("{}/tasks?state={}", member.path(), flags.wipe);
-                (marathon.get::<Value>(&path).await?["tasks"].take(), "host")
-            }
+        let path = match member.kind {
+            Kind::Pod => member.path() + "::status",
+            _ => format!("{}/tasks?state={}", member.path(), flags.wipe),
         };
-        for it in
-            items(&list).filter(|it| flags.host.as_ref().is_none_or(|only| it[host] == **only))
-        {
-            let tasks = items(&it["containers"]).map(|it| text(&it["containerId"]));
+        let Instances { instances } = marathon.get(&path).await?;
+        for it in instances.iter().filter(|it| flags.host.is_none() || it.host == flags.host) {
+            let tasks = it.containers.iter().filter_map(|it| it.container_id.as_ref());
             if owner.named_by == NamedBy::Task
-                && !tasks.chain([text(&it["id"])]).any(|id| is_named(id, name))
+                && !tasks.chain([&it.id]).any(|id| is_named(id, name))
             {
                 continue;
             }
@@ -130,11 +123,32 @@ async fn find(marathon: &Api, name: &str, flags: &Flags) -> Result<Vec<Victim>, 
     }
 }
 
+#[derive(Deserialize)]
+struct Instances {
+    #[serde(alias = "tasks", default)]
+    instances: Vec<Instance>,
+}
+
+/// A task of an app, or an instance of a pod.
+#[derive(Deserialize)]
+struct Instance {
+    id: String,
+    #[serde(alias = "agentHostname")]
+    host: Option<String>,
+    #[serde(default)]
+    containers: Vec<Container>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Container {
+    container_id: Option<String>,
+}
+
 impl Victim {
-    /// `shown` is a task of an app, or an instance of a pod.
-    fn of(owner: &Found, shown: &Value) -> Self {
-        let id = text(&shown["id"]).to_owned();
-        match shown["containers"][0]["containerId"].as_str().and_then(|it| it.rsplit('.').next()) {
+    fn of(owner: &Found, shown: &Instance) -> Self {
+        let id = shown.id.clone();
+        match shown.containers.first().and_then(|it| it.container_id.as_ref()?.rsplit('.').next()) {
             // Marathon names the tasks of a pod's instance together like an app's.
             Some(launch) => Self { id: format!("{id}._app.{launch}"), parked_pod: None },
             None => {

@@ -67,7 +67,7 @@ impl View {
         let tasks =
             Vec::from_iter(tasks.iter().zip(shown(&tasks)).filter(|it| it.1).map(|it| it.0));
         let agents = Agents::of(&master).await?;
-        let frameworks = master.get::<Frameworks>("/frameworks").await?.frameworks;
+        let frameworks = Frameworks::without_tasks(&master).await?.frameworks;
         let addresses = Members::read(&master).await.into_addresses();
         let address =
             |task: &Task| addresses.of(&task.slave_id, &task.id).filter(|_| !task.has_ended());

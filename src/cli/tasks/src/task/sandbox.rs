@@ -11,15 +11,16 @@ use meros_cli_shared::output::listing::{Listing, Quiet};
 use meros_cli_shared::output::numbers::age;
 use meros_cli_shared::output::raw;
 use meros_cli_shared::output::table::Table;
-use meros_draft::json::{items, text};
 use meros_proto::time::Timestamp;
+use meros_proto::v1::FileInfo;
+use meros_proto::v1::agent::response::ListFiles;
 use meros_sdk::http::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::logs::Source;
 
-const KIND_BITS: u64 = 0o170_000;
-const DIRECTORY: u64 = 0o040_000;
+const KIND_BITS: u32 = 0o170_000;
+const DIRECTORY: u32 = 0o040_000;
 
 #[derive(Debug, clap::Args)]
 pub struct ListFlags {
@@ -49,15 +50,14 @@ pub(super) async fn list(
 ) -> Result<(), Failure> {
     let (agent, sandbox) = locate(&listing.cluster, &task).await?;
     let answer =
-        agent.operator_call("list_files", json!({"path": format!("{sandbox}/{path}")})).await;
-    let answer = answer.map_err(|it| if_missing(it, &task, &path))?;
-    let files = items(&answer["list_files"]["file_infos"]);
+        agent.operator_query("list_files", json!({"path": format!("{sandbox}/{path}")})).await;
+    let ListFiles { file_infos: files } = answer.map_err(|it| if_missing(it, &task, &path))?;
     if listing.format.is_data() {
-        listing.format.print(&files.cloned().collect());
+        listing.format.print(&json!(files));
         return Ok(());
     }
     let mut table = Table::new(&["NAME", "MODE", "OWNER", "BYTES", "AGE"]);
-    files.for_each(|file| table.row(row(file)));
+    files.iter().for_each(|file| table.row(row(file)));
     table.print_unless(quiet, "no files");
     Ok(())
 }
@@ -101,15 +101,15 @@ fn if_missing(failure: Failure, task: &str, path: &str) -> Failure {
     }
 }
 
-fn row(file: &Value) -> Vec<String> {
-    let mode = file["mode"].as_u64().unwrap_or(0);
-    let name = text(&file["path"]).rsplit('/').next().unwrap_or_default();
-    let changed = file["mtime"]["nanoseconds"].as_u64().map(Timestamp::from_nanos);
+fn row(file: &FileInfo) -> Vec<String> {
+    let mode = file.mode();
+    let name = file.path().rsplit('/').next().unwrap_or_default();
+    let changed = file.mtime.map(|it| Timestamp::from_nanos(it.nanoseconds().unsigned_abs()));
     vec![
         format!("{name}{}", if mode & KIND_BITS == DIRECTORY { "/" } else { "" }),
         format!("{:04o}", mode & !KIND_BITS),
-        text(&file["uid"]).to_owned(),
-        file["size"].as_u64().unwrap_or(0).to_string(),
+        file.uid().to_owned(),
+        file.size().to_string(),
         changed.map_or("-".to_owned(), age),
     ]
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use meros_draft::autoscale::{Bounds, Scaling, bounds, number_is_managed, percent, target};
-use meros_draft::json::text;
 use meros_draft::units::duration;
 use meros_draft::{Draft, Mistake};
 use meros_proto::labels::AUTOSCALE;
@@ -62,8 +61,8 @@ impl AutoscaleFlags {
 
 /// Marathon would ignore `--replicas` for an autoscaled app, unless it is new.
 pub(super) fn check_number_is_free(draft: &Draft) -> Result<(), Mistake> {
-    match draft.is_new() || draft.extension("autoscale", AUTOSCALE).is_empty() {
+    match draft.is_new() || !draft.extension(&draft.autoscale, AUTOSCALE).max.is_given() {
         true => Ok(()),
-        false => Err(number_is_managed(text(draft.get("id")))),
+        false => Err(number_is_managed(&draft.id)),
     }
 }

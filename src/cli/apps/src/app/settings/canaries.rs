@@ -35,10 +35,10 @@ impl CanaryFlags {
             ("minRequests", "--canary-min-requests", self.canary_min_requests.map(Value::from)),
         ] {
             let Some(value) = given else { continue };
-            let mut rollout = draft.extension("rollout", ROLLOUT);
+            let mut rollout = draft.extension(&draft.rollout, ROLLOUT);
             rollout.insert(key.to_owned(), value);
             rollout.retain(|_, it| !it.is_null());
-            draft.set("rollout", rollout, option);
+            draft.edit(option).rollout.set(rollout);
             draft.name(format!("/rollout/{key}"), option);
         }
     }

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use meros_cli_shared::failure::Failure;
-use meros_draft::json::{items, text};
 use meros_draft::units::{duration, seconds};
 use meros_draft::words;
 use meros_draft::{Draft, Mistake};
@@ -139,13 +138,13 @@ impl ContainerFlags {
         self.apply_lists(draft)?;
         self.apply_capabilities(draft)?;
         if let Some(when) = &self.pull {
-            draft.docker("--pull")?["forcePullImage"] = (when == "always").into();
+            draft.docker("--pull")?.force_pull_image.set(when == "always");
         }
         if let Some(tty) = self.tty {
-            draft.set("tty", tty, "--tty");
+            draft.edit("--tty").tty.set(tty);
         }
         if let Some(time) = self.stop_grace_period {
-            draft.set("taskKillGracePeriodSeconds", seconds(time), "--stop-grace-period");
+            draft.edit("--stop-grace-period").task_kill_grace_period_seconds.set(seconds(time));
         }
         Ok(())
     }
@@ -168,7 +167,7 @@ impl ContainerFlags {
         ] {
             match value.as_deref() {
                 Some(user) if key == "user" && !draft.has_image() => {
-                    draft.set("user", user, option);
+                    draft.edit(option).user.set(user);
                 }
                 Some("") => {
                     draft.docker(option)?;
@@ -183,7 +182,7 @@ impl ContainerFlags {
                 let what = "without an image, --user and --task-user are the same".to_owned();
                 return Err(Mistake { what, hint: None });
             }
-            draft.set("user", user, "--task-user");
+            draft.edit("--task-user").user.set(user);
         }
         Ok(())
     }
@@ -194,8 +193,8 @@ impl ContainerFlags {
         draft: &mut Draft,
         arguments: Option<&[String]>,
     ) -> Result<(), Mistake> {
-        let before = Vec::from_iter(items(draft.get("args")).map(|word| text(word).to_owned()));
-        let count = text(&draft.get("labels")[ENTRY_ARGUMENTS]).parse().unwrap_or(0);
+        let before = draft.args.to_vec();
+        let count = draft.labels.of(ENTRY_ARGUMENTS).unwrap_or_default().parse().unwrap_or(0);
         let (mut first, rest) = before.split_at(before.len().min(count));
         if let Some(Command(words)) = &self.entrypoint {
             draft.set_parameter("entrypoint", words.first().map_or("", |it| it), "--entrypoint")?;
@@ -207,7 +206,7 @@ impl ContainerFlags {
         }
         let all = [first, arguments.unwrap_or(rest)].concat();
         if arguments.is_some() || all != before {
-            draft.set("args", all, if arguments.is_some() { "COMMAND" } else { "--entrypoint" });
+            draft.edit(if arguments.is_some() { "COMMAND" } else { "--entrypoint" }).args.set(all);
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ pub(super) struct DomainFlags {
     /// Have gateways pass the requests for this name to the app, which listens on PORT [default: its only port, or 80].
     /// The next options apply to the domains that are named with them, or else to all of the app
     #[arg(long, help_heading = HEADING, visible_alias = "domain-add", value_name = "NAME[/PATH][:PORT]", value_delimiter = ',', value_parser = domain)]
-    domain: Vec<Domain>,
+    pub(super) domain: Vec<Domain>,
     /// Redirect HTTP to HTTPS [default: once there is a certificate]
     #[arg(long, help_heading = HEADING, value_name = "BOOL", action = clap::ArgAction::Set, num_args = 0..=1,
         require_equals = true, default_missing_value = "true", hide_possible_values = true)]

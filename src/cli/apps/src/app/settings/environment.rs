@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use meros_api::workload::Variable;
 use meros_cli_shared::failure::Failure;
 use meros_draft::Draft;
 use meros_draft::variable_files::{self, Assignment, Dollars};
@@ -16,11 +17,16 @@ pub(super) struct EnvironmentFlags {
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
     /// Set a label
-    #[arg(short, long, visible_alias = "label-add", value_name = "NAME=VALUE")]
-    label: Vec<String>,
+    #[arg(short, long, visible_alias = "label-add", value_name = "NAME=VALUE", value_parser = label)]
+    pub(super) label: Vec<(String, String)>,
     /// Give its tasks the token of this identity; '' takes that back
     #[arg(long, value_name = "NAME")]
     task_identity: Option<String>,
+}
+
+fn label(text: &str) -> Result<(String, String), std::convert::Infallible> {
+    let (name, value) = text.split_once('=').unwrap_or((text, ""));
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 impl EnvironmentFlags {
@@ -45,9 +51,8 @@ impl EnvironmentFlags {
             };
             set_entry(draft, "env", name, value, &option)?;
         }
-        for text in &self.label {
-            let (name, value) = text.split_once('=').unwrap_or((text, ""));
-            set_entry(draft, "labels", name, value.to_owned(), &format!("--label {text}"))?;
+        for (name, value) in &self.label {
+            set_entry(draft, "labels", name, value.to_owned(), &format!("--label {name}={value}"))?;
         }
         if let Some(name) = self.task_identity.as_deref() {
             draft.set_label(
@@ -70,7 +75,10 @@ fn set_entry(
     if name.is_empty() {
         return Err(Failure::new(format!("{option}: the name is missing")));
     }
-    draft.edit(field, option)[name] = value.into();
+    match field {
+        "env" => _ = draft.edit(option).env.insert(name.to_owned(), Variable::Text(value)),
+        _ => draft.set_label(name, Some(&value), option),
+    }
     draft.name(format!("/{field}/{name}"), option);
     Ok(())
 }

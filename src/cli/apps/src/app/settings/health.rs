@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use meros_api::workload::{Field, HealthCheck};
 use meros_cli_shared::failure::Failure;
 use meros_draft::Draft;
 use meros_draft::health::Timing;
-use meros_draft::json::{items, text};
 use meros_draft::ports::published;
 use meros_draft::units::{duration, seconds};
 use meros_proto::labels::IMAGE_HEALTHCHECK;
-use serde_json::{Value, json};
 
 /// A health check, as `docker service create` names its parts.
 #[derive(Debug, clap::Args)]
@@ -52,52 +51,73 @@ impl HealthFlags {
     /// There is no check to change, or no port to ask.
     pub(super) fn apply(&self, draft: &mut Draft) -> Result<(), Failure> {
         if self.no_healthcheck {
-            draft.set("healthChecks", json!([]), "--no-healthcheck");
-            if draft.get("labels")[IMAGE_HEALTHCHECK].is_string() {
+            draft.edit("--no-healthcheck").health_checks.clear();
+            if draft.labels.contains_key(IMAGE_HEALTHCHECK) {
                 draft.set_label(IMAGE_HEALTHCHECK, None, "--no-healthcheck");
             }
         }
         if let Some(command) = &self.health_cmd {
             let checks = Vec::from_iter(self.command_check(draft, command));
-            draft.set("healthChecks", checks, "--health-cmd");
+            draft.edit("--health-cmd").health_checks.set(checks);
         }
         if let Some(place) = &self.health_http {
             let check = http_check(draft, place)?;
-            draft.set("healthChecks", vec![check], "--health-http");
+            draft.edit("--health-http").health_checks.set([check]);
         }
-        let count = items(draft.get("healthChecks")).len();
+        let count = draft.health_checks.len();
         if count == 0 && draft.has_image() && !self.no_healthcheck {
             self.use_image_check(draft);
             return Ok(());
         }
         // Marathon makes these checks itself, from the start on.
-        let is_marathon_s = |it: &Value| matches!(text(&it["protocol"]), "HTTP" | "HTTPS" | "TCP");
-        if self.health_start_interval.is_some()
-            && items(draft.get("healthChecks")).all(is_marathon_s)
-        {
+        let is_marathon_s =
+            |it: &HealthCheck| matches!(it.protocol.as_str(), "HTTP" | "HTTPS" | "TCP");
+        if self.health_start_interval.is_some() && draft.health_checks.iter().all(is_marathon_s) {
             return Err(Failure::new(
                 "--health-start-interval needs --health-cmd or an image's check",
             ));
         }
         let whole_seconds = |time: Option<Duration>| time.map(seconds);
-        for (option, field, value) in [
-            ("--health-interval", "intervalSeconds", whole_seconds(self.health_interval)),
-            ("--health-timeout", "timeoutSeconds", whole_seconds(self.health_timeout)),
-            ("--health-retries", "maxConsecutiveFailures", self.health_retries.map(u64::from)),
+        let settings: [(&str, &str, Setting, Option<u64>); 5] = [
+            (
+                "--health-interval",
+                "intervalSeconds",
+                |it| &mut it.interval_seconds,
+                whole_seconds(self.health_interval),
+            ),
+            (
+                "--health-timeout",
+                "timeoutSeconds",
+                |it| &mut it.timeout_seconds,
+                whole_seconds(self.health_timeout),
+            ),
+            (
+                "--health-retries",
+                "maxConsecutiveFailures",
+                |it| &mut it.max_consecutive_failures,
+                self.health_retries.map(u64::from),
+            ),
             (
                 "--health-start-period",
                 "gracePeriodSeconds",
+                |it| &mut it.grace_period_seconds,
                 whole_seconds(self.health_start_period),
             ),
-            ("--health-start-interval", "delaySeconds", whole_seconds(self.health_start_interval)),
-        ] {
+            (
+                "--health-start-interval",
+                "delaySeconds",
+                |it| &mut it.delay_seconds,
+                whole_seconds(self.health_start_interval),
+            ),
+        ];
+        for (option, name, field, value) in settings {
             let Some(value) = value else { continue };
             if count == 0 {
                 return Err(Failure::new(format!("{option} needs --health-cmd or --health-http")));
             }
             for index in 0..count {
-                draft.edit("healthChecks", option)[index][field] = value.into();
-                draft.name(format!("/healthChecks({index})/{field}"), option);
+                field(&mut draft.edit(option).health_checks[index]).set(value);
+                draft.name(format!("/healthChecks({index})/{name}"), option);
             }
         }
         Ok(())
@@ -114,15 +134,16 @@ impl HealthFlags {
     }
 
     /// Another command keeps the times of the old one. An empty one returns to the image's check.
-    fn command_check(&self, draft: &Draft, command: &str) -> Option<Value> {
-        let old = items(draft.get("healthChecks")).find(|it| it["protocol"] == "COMMAND");
+    fn command_check(&self, draft: &Draft, command: &str) -> Option<HealthCheck> {
+        let old = draft.health_checks.iter().find(|it| *it.protocol == "COMMAND");
         let mut check = old.cloned().unwrap_or_else(|| {
             let mut check = self.timing().command_check(command);
             // Marathon's start period is longer than Docker's, and scripts for slow apps rely on it.
-            check.as_object_mut().map(|fields| fields.remove("gracePeriodSeconds"));
+            check.grace_period_seconds.unset();
             check
         });
-        check["command"] = json!({ "value": command });
+        check.command.unset();
+        check.command.value.set(command);
         (!command.is_empty()).then_some(check)
     }
 
@@ -130,7 +151,8 @@ impl HealthFlags {
     fn use_image_check(&self, draft: &mut Draft) {
         let timing = self.timing();
         if draft.is_new() || self.health_cmd.is_some() || timing != Timing::default() {
-            let mut label = timing.image_label(text(&draft.get("labels")[IMAGE_HEALTHCHECK]));
+            let mut label =
+                timing.image_label(draft.labels.of(IMAGE_HEALTHCHECK).unwrap_or_default());
             if let Some(retries) = self.health_retries {
                 label = meros_draft::health::with_kills(&label, retries > 0);
             }
@@ -139,8 +161,11 @@ impl HealthFlags {
     }
 }
 
+/// Selects a number in a check.
+type Setting = fn(&mut HealthCheck) -> &mut Field<u64>;
+
 /// A check that Marathon itself makes at the agent's port, so that it works in any network.
-fn http_check(draft: &mut Draft, place: &str) -> Result<Value, Failure> {
+fn http_check(draft: &mut Draft, place: &str) -> Result<HealthCheck, Failure> {
     let (port, path) = place.split_at(place.find('/').unwrap_or(place.len()));
     if path.is_empty() {
         return Err(Failure::new(
@@ -167,24 +192,23 @@ fn http_check(draft: &mut Draft, place: &str) -> Result<Value, Failure> {
         None => Failure::new("--health-http: the app has no port")
             .hint(format!("name the one to ask, as in 8080{path}")),
     })?;
-    Ok(json!({ "protocol": "HTTP", "path": path, "portIndex": index }))
+    let (protocol, path, port_index) = ("HTTP".into(), path.into(), index.into());
+    Ok(HealthCheck { protocol, path, port_index, ..HealthCheck::default() })
 }
 
 /// The position of `port` among the app's ports, or of the first one.
 fn port_index(draft: &Draft, port: Option<u16>) -> Option<usize> {
-    let (list, key) = match draft.has_host_network() {
-        true => (draft.get("portDefinitions"), "port"),
-        false => (&draft.get("container")["portMappings"], "containerPort"),
-    };
-    let has_default_port = list.is_null() && draft.has_host_network();
+    let has_default_port = draft.has_host_network() && !draft.port_definitions.is_given();
     match port {
-        Some(port) => items(list).position(|it| it[key] == port),
-        None => (has_default_port || items(list).len() > 0).then_some(0),
+        Some(_) => draft.ports().position(|one| one.number() == port),
+        None => (has_default_port || draft.ports().next().is_some()).then_some(0),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use clap::Parser;
 
     use super::*;
@@ -197,9 +221,9 @@ mod tests {
 
     fn checks(app: Value, words: &[&str]) -> Result<Value, String> {
         let line = Line::try_parse_from([&["x"], words].concat()).expect("a command line");
-        let mut draft = Draft::of(app);
+        let mut draft = Draft::of(&app).unwrap();
         line.flags.apply(&mut draft).map_err(|failure| failure.to_string())?;
-        Ok(draft.get("healthChecks").clone())
+        Ok(draft.definition()["healthChecks"].clone())
     }
 
     fn bridge() -> Value {

@@ -22,11 +22,11 @@ use meros_cli_shared::output::terminal::escape;
 use meros_cli_shared::registry_auth::{self, Login};
 use meros_draft::Draft;
 use meros_draft::constraints::{Constraint, constraint, set_most_per_agent, spread};
-use meros_draft::json::{items, text};
 use meros_draft::ports::{Published, published};
 use meros_draft::templates;
 use meros_proto::labels::TEMPLATES;
 
+use super::from_options::Preset;
 use super::placement::PlacementFlags;
 
 /// What an app is to be like.
@@ -93,6 +93,15 @@ pub(super) struct Settings {
 pub(super) const PREFERENCE: &str = "spread=node.labels.NAME";
 
 impl Settings {
+    /// Puts the settings of `preset` before the typed ones.
+    pub(super) fn begin_with(&mut self, preset: &Preset) {
+        let labels = preset.labels.iter().map(|(name, value)| (name.to_string(), value.clone()));
+        self.environment.label.splice(..0, labels);
+        self.publish.splice(..0, preset.published.clone());
+        self.domains.domain.splice(..0, preset.domains.clone());
+        self.storage.volume.splice(..0, preset.volumes.clone());
+    }
+
     /// Asks for what [`Settings::apply`] has to know of the cluster.
     pub(super) async fn ask(&mut self, marathon: &Api) {
         self.storage.ask(marathon).await;
@@ -113,10 +122,10 @@ impl Settings {
         self.autoscale.apply(draft)?;
         if let Some(replicas) = self.replicas {
             autoscale::check_number_is_free(draft)?;
-            draft.set("instances", replicas, "--replicas");
+            draft.edit("--replicas").instances.set(replicas);
         }
         if let Some(is_global) = self.mode {
-            draft.set("global", is_global, "--mode");
+            draft.edit("--mode").global.set(is_global);
         }
         self.order.apply(draft)?;
         self.resources.apply(draft)?;
@@ -144,8 +153,8 @@ impl Settings {
         if !self.with_registry_auth {
             return Ok(None);
         }
-        let image = draft.get("container")["docker"]["image"].as_str();
-        let login = Login::find(text(draft.get("id")), image)?;
+        let image = draft.container.docker.image.text();
+        let login = Login::find(&draft.id, image)?;
         if let Some(login) = &login {
             login.attachment()?.add_to(draft, registry_auth::OPTION);
         }
@@ -160,7 +169,10 @@ impl Settings {
             constraint.warning.iter().for_each(|warning| warn(&option, warning));
             constraint.add_to(draft, &option);
         }
-        let spreads = items(draft.get("constraints")).filter(|it| it[1] == "GROUP_BY");
+        let spreads = draft
+            .constraints
+            .iter()
+            .filter(|it| it.get(1).is_some_and(|operator| operator == "GROUP_BY"));
         if !self.placement_pref.is_empty() && spreads.count() > 1 {
             return Err(Failure::new("--placement-pref: instances are spread over one label"));
         }
@@ -175,7 +187,7 @@ impl Settings {
 fn apply_templates(draft: &mut Draft, earlier: &[String]) {
     let mut values = templates::values(draft);
     let keeps_text =
-        draft.get("labels")[TEMPLATES].is_null() && values.iter().any(|it| earlier.contains(it));
+        !draft.labels.contains_key(TEMPLATES) && values.iter().any(|it| earlier.contains(it));
     values.retain(|it| !earlier.contains(it));
     if keeps_text && !values.is_empty() {
         let how = format!(

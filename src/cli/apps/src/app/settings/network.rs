@@ -1,13 +1,12 @@
 //! `--network`, `--network-add` and `--network-rm`.
 
+use meros_api::workload;
 use meros_cli_shared::failure::Failure;
-use meros_draft::json::{items, text};
-use meros_draft::networks::{named, names};
+use meros_draft::networks::names;
 use meros_draft::{Draft, Mistake};
 use meros_objects::kinds::network::check_joinable;
 use meros_proto::docker_values::fields;
 use meros_proto::labels::DNS_ALIASES;
-use serde_json::{Value, json};
 
 /// Not networks, but ways to run without a named one.
 const MODES: [&str; 3] = ["bridge", "host", "none"];
@@ -49,8 +48,8 @@ pub(crate) fn needed(given: &[Network]) -> Vec<&str> {
 pub(crate) fn set(draft: &mut Draft, given: &[Network]) -> Result<(), Failure> {
     match (names_in(given).next(), draft.has_image()) {
         // Without these fields Marathon would take a port for the app, which it didn't ask for.
-        (Some("host"), _) => draft.set("portDefinitions", json!([]), "--publish"),
-        (_, true) => draft.edit("container", "IMAGE")["portMappings"] = json!([]),
+        (Some("host"), _) => draft.edit("--publish").port_definitions.clear(),
+        (_, true) => draft.edit("IMAGE").container.port_mappings.clear(),
         (Some(_), false) => {
             return Err(Failure::new(
                 "--network needs an image: commands use their agent's network",
@@ -78,7 +77,7 @@ pub(crate) fn change(
         ));
     }
     let was_cut_off = draft.remove_parameters("network", |it| it == "none", option);
-    let before = match Vec::from_iter(names(draft.get("networks"))) {
+    let before = match Vec::from_iter(names(&draft.networks)) {
         _ if was_cut_off => vec!["none"],
         all if all.is_empty() => vec!["bridge"],
         all => all,
@@ -89,18 +88,17 @@ pub(crate) fn change(
     if was_cut_off && removed.is_empty() && names_in(added).any(|it| it != "none") {
         return Err(alone("none", option).hint("add --network-rm none"));
     }
-    let stays =
-        |it: &&Value| it["name"].as_str().is_some_and(|name| removed.iter().all(|it| it != name));
-    let kept = items(draft.get("networks")).filter(stays).cloned().collect();
+    let stays = |it: &&workload::Network| {
+        it.name.text().is_some_and(|name| removed.iter().all(|it| it != name))
+    };
+    let kept = draft.networks.iter().filter(stays).cloned().collect();
     join(draft, kept, added, option)
 }
 
 /// Refuses published ports without a network.
 pub(crate) fn check_ports(draft: &Draft) -> Result<(), Failure> {
-    let container = draft.get("container");
-    let mut parameters = meros_draft::json::items(&container["docker"]["parameters"]);
-    let is_cut_off = parameters.any(|it| it["key"] == "network" && it["value"] == "none");
-    match is_cut_off && container["portMappings"][0].is_object() {
+    let is_cut_off = draft.parameters("network").iter().any(|name| name == "none");
+    match is_cut_off && !draft.container.port_mappings.is_empty() {
         true => Err(Failure::new("the network none has no ports to publish")),
         false => Ok(()),
     }
@@ -113,31 +111,35 @@ fn alone(mode: &str, option: &str) -> Failure {
 /// `all` are the entries of `networks` that stay.
 fn join(
     draft: &mut Draft,
-    mut all: Vec<Value>,
+    mut all: Vec<workload::Network>,
     given: &[Network],
     option: &str,
 ) -> Result<(), Failure> {
     let mode = names_in(given).find(|it| MODES.contains(it));
     if let Some(mode) = mode.filter(|_| all.len() + names_in(given).count() > 1) {
         return Err(all.first().iter().fold(alone(mode, option), |failure, kept| {
-            failure.hint(format!("add --network-rm {}", text(&kept["name"])))
+            failure.hint(format!("add --network-rm {}", kept.name))
         }));
     }
     for name in needed(given) {
-        if all.iter().all(|it| it["name"] != name) {
-            all.push(named(name));
+        if all.iter().all(|it| *it.name != name) {
+            all.push(workload::Network::named(name));
         }
     }
     if all.is_empty() {
-        all.push(json!({ "mode": if mode == Some("host") { "host" } else { "container/bridge" } }));
+        all.push(workload::Network::of_mode(if mode == Some("host") {
+            "host"
+        } else {
+            "container/bridge"
+        }));
     }
     let keeps_aliases = all.len() > 1;
-    draft.set("networks", all, option);
+    draft.edit(option).networks.set(all);
     if mode == Some("none") {
         draft.set_parameter("network", "none", option)?;
     }
     if given.iter().any(|it| !it.aliases.is_empty()) {
-        let before = text(&draft.get("labels")[DNS_ALIASES]).split_terminator(',');
+        let before = draft.labels.of(DNS_ALIASES).unwrap_or_default().split_terminator(',');
         let mut aliases = Vec::from_iter(before.filter(|_| keeps_aliases).map(str::to_owned));
         for alias in given.iter().flat_map(|it| &it.aliases) {
             if !aliases.contains(alias) {

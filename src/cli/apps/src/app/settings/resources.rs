@@ -1,9 +1,9 @@
 //! What each instance reserves, and the most that it may use.
 
 use meros_cli_shared::failure::Failure;
+use meros_draft::Draft;
 use meros_draft::resources::{self, CPUS, Limit, MEMORY_MIB};
 use meros_draft::units::{cpus, mebibytes};
-use meros_draft::{Draft, has_persistent_volume};
 use meros_proto::labels::COMPOSE_SERVICE;
 
 #[derive(Debug, clap::Args)]
@@ -63,14 +63,14 @@ impl ResourceFlags {
         ];
         Amount { field: "mem", default: MEMORY_MIB, given }.apply(draft)?;
         if let Some(disk) = self.disk {
-            draft.set("disk", disk, "--disk");
+            draft.edit("--disk").disk.set(disk);
         }
         for (option, gpus) in [("--gpus", self.gpus), ("--generic-resource", self.generic_resource)]
         {
-            gpus.into_iter().for_each(|gpus| draft.set("gpus", gpus, option));
+            gpus.into_iter().for_each(|gpus| draft.edit(option).gpus.set(u64::from(gpus)));
         }
         if let Some(class) = &self.priority_class {
-            draft.set("priorityClass", class.as_str(), "--priority-class");
+            draft.edit("--priority-class").priority_class.set(class);
         }
         Ok(())
     }
@@ -80,10 +80,11 @@ impl Amount {
     fn apply(&self, draft: &mut Draft) -> Result<(), Failure> {
         let named = self.given.iter().filter(|(_, amount)| amount.is_some());
         let option = Vec::from_iter(named.map(|(option, _)| *option)).join(" and ");
-        let before = draft.get(self.field).as_f64().unwrap_or(self.default);
+        let stored = if self.field == "cpus" { &draft.cpus } else { &draft.mem };
+        let before = stored.given().map_or(self.default, meros_api::workload::Amount::as_f64);
         let limit_before = match Limit::read(draft, self.field) {
             // Marathon doesn't show the default of a Compose file's service.
-            Limit::Default if draft.get("labels")[COMPOSE_SERVICE].is_string() => Limit::Unlimited,
+            Limit::Default if draft.labels.contains_key(COMPOSE_SERVICE) => Limit::Unlimited,
             limit => limit,
         };
         let (reservation, limit) = match self.given.map(|(_, amount)| amount) {
@@ -115,7 +116,7 @@ impl Amount {
             [None, None, Some(limit)] => {
                 // An instance with a persistent volume would stay down if its agent had no room to grow.
                 let follows = [Limit::Default, Limit::At(before)].contains(&limit_before)
-                    && !has_persistent_volume(draft.get("container"));
+                    && !draft.has_persistent_volume();
                 (if follows && limit > 0.0 { limit } else { before }, Limit::of(limit))
             }
         };

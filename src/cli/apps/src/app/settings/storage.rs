@@ -5,10 +5,11 @@ use std::fs::File;
 use std::io::Read as _;
 
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::marathon::Info;
 use meros_cli_shared::failure::Failure;
 use meros_draft::mounts::{Mount, mount, volume};
 use meros_draft::secrets::{self, Attachment, Target};
-use meros_draft::{Draft, configs, named_volumes};
+use meros_draft::{Draft, configs};
 use meros_proto::docker_values::fields;
 
 use super::warn;
@@ -20,7 +21,7 @@ const CONFIG_BYTES_MAX: u64 = 1 << 20;
 pub(super) struct StorageFlags {
     /// Mount a directory of the agent, or a volume by its name
     #[arg(short, long, help_heading = "Storage", value_name = "SOURCE:TARGET[:ro]", value_parser = volume)]
-    volume: Vec<Mount>,
+    pub(super) volume: Vec<Mount>,
     /// Mount something: type=bind|volume|tmpfs,source=SOURCE,target=PATH,readonly, and Docker's other parts
     #[arg(long, help_heading = "Storage", visible_alias = "mount-add", value_name = "MOUNT", value_parser = mount)]
     mount: Vec<Mount>,
@@ -45,8 +46,7 @@ impl StorageFlags {
     /// Finds out what the name of a volume means in this cluster.
     pub(super) async fn ask(&mut self, marathon: &Api) {
         if self.volume.iter().chain(&self.mount).any(Mount::names_volume) {
-            let info = marathon.get("/v2/info").await.unwrap_or_default();
-            self.has_cluster_volumes = named_volumes::are_supported(&info);
+            self.has_cluster_volumes = Info::ask(marathon).await.has_volumes();
         }
     }
 

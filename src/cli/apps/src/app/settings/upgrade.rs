@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use meros_api::workload::Strategy;
 use meros_draft::Draft;
 use meros_draft::units::{duration, ratio};
 use meros_draft::updates::{STOPS_FIRST, Update, runs_alone};
 use meros_proto::labels::ROLLOUT;
 use meros_proto::spans;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 /// Whether a new instance starts before or after the one that it replaces has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -79,18 +80,21 @@ impl UpgradeFlags {
         ] {
             if let Some(text) = given {
                 let share = text.parse::<u32>().map_or_else(|_| json!(text), Value::from);
-                draft.set("disruptionBudget", json!({field: share}), option);
+                draft
+                    .edit(option)
+                    .disruption_budget
+                    .set(Map::from_iter([(field.to_owned(), share)]));
             }
         }
     }
 
     fn apply_updates(&self, draft: &mut Draft) {
-        let mut rollout = draft.extension("rollout", ROLLOUT);
+        let mut rollout = draft.extension(&draft.rollout, ROLLOUT);
         // Global and ordered apps and those from Compose files have a number in `rollout` instead of a share.
         let has_number = draft.updates_singly() || rollout.contains_key("parallelism");
         if let Some(deadline) = self.update_deadline {
             rollout.insert("progressDeadline".to_owned(), spans::text(deadline).into());
-            draft.set("rollout", rollout, "--update-deadline");
+            draft.edit("--update-deadline").rollout.set(rollout);
         }
         let update = Update {
             parallelism: self.parallelism.filter(|_| has_number),
@@ -103,7 +107,7 @@ impl UpgradeFlags {
         if update != Update::default() {
             update.set_updates(draft, "--update-...");
         }
-        let instances = draft.get("instances").as_u64().unwrap_or(1);
+        let instances = draft.instances.given().copied().unwrap_or(1);
         let (option, at_once, order) = match (self.parallelism, self.update_order) {
             _ if has_number => return,
             (None, None) => return,
@@ -112,7 +116,7 @@ impl UpgradeFlags {
             }
             (None, Some(order)) => ("--update-order", 1, order),
         };
-        draft.set("upgradeStrategy", strategy(instances, at_once, order), option);
+        draft.edit(option).upgrade_strategy.set(strategy(instances, at_once, order));
     }
 
     /// As with Docker, the first of these options brings the defaults of the others.
@@ -128,7 +132,7 @@ impl UpgradeFlags {
         if rollback == Update::default() {
             return;
         }
-        if !draft.extension("rollout", ROLLOUT).contains_key("rollback") {
+        if !draft.extension(&draft.rollout, ROLLOUT).contains_key("rollback") {
             rollback = rollback.or_swarm_defaults();
         }
         if rollback.starts_first == Some(true) && runs_alone(draft) {
@@ -146,7 +150,7 @@ impl Order {
 }
 
 /// The strategy by which Marathon replaces `at_once` of `instances` at a time.
-pub(crate) fn strategy(instances: u64, at_once: u64, order: Order) -> Value {
+pub(crate) fn strategy(instances: u64, at_once: u64, order: Order) -> Strategy {
     let instances = instances.max(1);
     let at_once = if at_once == 0 { instances } else { at_once.min(instances) };
     let (all, part) = (instances as f64, at_once as f64);
@@ -159,7 +163,7 @@ pub(crate) fn strategy(instances: u64, at_once: u64, order: Order) -> Value {
             (1.0, share(part / all, 1.0, |share| (all * (1.0 + share)).floor() == all + part))
         }
     };
-    json!({ "minimumHealthCapacity": minimum, "maximumOverCapacity": beyond })
+    Strategy::new(minimum, beyond)
 }
 
 /// A short decimal near `exact`, on the side of `direction`, that is right.
@@ -186,13 +190,13 @@ mod tests {
             for at_once in [1, 2, 3, 7, instances].into_iter().filter(|count| *count <= instances) {
                 let all = instances as f64;
                 let value = strategy(instances, at_once, Order::StopFirst);
-                let minimum = value["minimumHealthCapacity"].as_f64().expect("a number");
+                let minimum = value.minimum_health_capacity.as_f64();
                 let must_stay = (all * minimum).ceil() as u64;
-                assert_eq!(must_stay, instances - at_once, "{at_once} of {instances}: {value}");
+                assert_eq!(must_stay, instances - at_once, "{at_once} of {instances}: {value:?}");
                 let value = strategy(instances, at_once, Order::StartFirst);
-                let beyond = value["maximumOverCapacity"].as_f64().expect("a number");
+                let beyond = value.maximum_over_capacity.as_f64();
                 let may_be = (all * (1.0 + beyond)).floor() as u64;
-                assert_eq!(may_be, instances + at_once, "{at_once} of {instances}: {value}");
+                assert_eq!(may_be, instances + at_once, "{at_once} of {instances}: {value:?}");
             }
         }
     }
@@ -207,8 +211,12 @@ mod tests {
             (0, 1, Order::StopFirst, (0.0, 0.0)),
         ] {
             let (minimum, beyond) = wanted;
-            let wanted = json!({"minimumHealthCapacity": minimum, "maximumOverCapacity": beyond});
-            assert_eq!(strategy(instances, at_once, order), wanted, "{at_once} of {instances}");
+            let wanted = serde_json::json!({"minimumHealthCapacity": minimum, "maximumOverCapacity": beyond});
+            assert_eq!(
+                serde_json::json!(strategy(instances, at_once, order)),
+                wanted,
+                "{at_once} of {instances}"
+            );
         }
     }
 }

@@ -37,11 +37,12 @@ impl CurrentBuild {
             return Ok(Self::AsNamed);
         };
         let planned = flags.edit(app)?;
-        if planned.draft.get("container")["docker"]["forcePullImage"] == true {
+        if *planned.draft.container.docker.force_pull_image {
             return Ok(Self::AtStart);
         }
-        let has_tag = found.definition["container"]["docker"]["image"] == **image;
-        let is_pinned = found.definition["labels"][IMAGE].is_string();
+        let stored = found.workload()?;
+        let has_tag = stored.images() == [image.as_str()];
+        let is_pinned = stored.labels().contains_key(IMAGE);
         match look_up(&flags.change.cluster.master, &found.id, image).await {
             // An agent that takes images from a folder knows no digest.
             Ok(digest) => Ok(digest.map_or(Self::AtStart, Self::Digest)),

@@ -31,7 +31,7 @@ pub(super) fn edits(flags: &Flags, group: &Found) -> Result<Vec<Edit>, Failure> 
 /// As with `meros app scale`, a group's number of instances isn't that of its global members.
 fn keep_instances(edit: &mut Edit) {
     let count = edit.before.instances();
-    edit.draft.set("instances", count, "--replicas");
+    edit.draft.edit("--replicas").instances.set(count);
     match edit.before.kind {
         Kind::Pod => edit.body["scaling"]["instances"] = count.into(),
         _ => edit.body["instances"] = count.into(),

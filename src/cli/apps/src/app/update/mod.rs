@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 
 use self::current_build::CurrentBuild;
 use super::change::{ChangeRequest, replace_labels};
+use super::from_options::Preset;
 use super::settings::container::{Command, command, host_parts, name_in};
 use super::settings::network::{self, Network, network};
 use super::settings::{PREFERENCE, Settings, preference, resources, warn};
@@ -40,7 +41,7 @@ pub struct Flags {
     container: Option<String>,
     /// Run another image, or the current build of a tag
     #[arg(long, value_name = "IMAGE", value_parser = meros_draft::words::image)]
-    image: Option<String>,
+    pub(super) image: Option<String>,
     #[arg(skip)]
     current_build: CurrentBuild,
     /// Run another shell command
@@ -261,65 +262,68 @@ impl Edit {
 /// The partial update that changes only an app's number of instances.
 pub async fn scaling(change: &Change, id: &str, instances: u32) -> Result<Value, Failure> {
     let app = read_app(&Api::marathon(&change.cluster.marathon), id).await?;
-    Ok(keeping_reset_fields(json!({"instances": instances}), |field| &app[field]))
+    Ok(keeping_reset_fields(json!({"instances": instances}), &app))
 }
 
-fn keeping_reset_fields<'a>(
-    mut changes: Value,
-    current: impl Fn(&'static str) -> &'a Value,
-) -> Value {
-    for field in RESET_FIELDS.into_iter().filter(|field| !current(field).is_null()) {
-        changes[field] = current(field).clone();
+fn keeping_reset_fields(mut changes: Value, current: &Value) -> Value {
+    for field in RESET_FIELDS.into_iter().filter(|field| !current[field].is_null()) {
+        changes[field] = current[field].clone();
     }
     changes
 }
 
 impl Flags {
+    pub(super) fn with(mut self, preset: Preset, change: Change) -> Self {
+        self.settings.begin_with(&preset);
+        self.removals.domain_rm.extend(preset.removed_domains);
+        Self { id: preset.id, image: Some(preset.image), change, ..self }
+    }
+
     fn edit(&self, before: Found) -> Result<Edit, Failure> {
         let mut edit = match before.kind {
             Kind::Pod => pod::edit(self, before)?,
             _ => self.edit_app(before)?,
         };
-        let mut labels = edit.before.definition["labels"].as_object().into_iter().flatten();
-        if labels
-            .any(|(key, _)| key.starts_with("MEROS_") && edit.draft.get("labels")[key].is_null())
-        {
+        let is_removed =
+            |key: &String| key.starts_with("MEROS_") && !edit.draft.labels.contains_key(key);
+        if edit.before.workload()?.labels().keys().any(is_removed) {
             replace_labels(&mut edit.body);
         }
         Ok(edit)
     }
 
     fn edit_app(&self, before: Found) -> Result<Edit, Failure> {
-        let mut draft = Draft::of(before.definition.clone());
+        let stored = Draft::of(&before.definition)?;
+        let mut draft = stored.clone();
         let absent = self.apply(&mut draft)?;
         let login = self.settings.apply_login(&mut draft)?;
-        secrets::drop_unused(&mut draft, &before.definition);
-        let body = keeping_reset_fields(draft.changes(), |field| draft.get(field));
+        secrets::drop_unused(&mut draft, &stored);
+        let body = keeping_reset_fields(draft.changes(), &draft.definition());
         Ok(Edit { before, draft, body, places: Vec::new(), login, absent })
     }
 
     /// Returns the options that found nothing to remove: in a group, another member may have it.
     fn apply(&self, draft: &mut Draft) -> Result<Vec<Mistake>, Failure> {
         if let Some(image) = &self.image {
-            let container = draft.edit("container", "--image");
-            if container.is_null() {
-                *container = json!({ "type": "DOCKER" });
+            let container = &mut draft.edit("--image").container;
+            if !container.is_given() {
+                container.engine.set("DOCKER");
             }
-            container["docker"]["image"] = image.clone().into();
+            container.docker.image.set(image);
             if let CurrentBuild::Digest(digest) = &self.current_build {
                 draft.set_label(IMAGE, Some(&format!("{image}@{digest}")), "--image");
             } else if ImageName::parse(image)
                 .is_ok_and(|it| it.is_of_cluster() && it.digest().is_none())
-                || draft.get("labels")[IMAGE].is_string()
+                || draft.labels.contains_key(IMAGE)
             {
                 // The tag may lead to a new build.
                 draft.set_label(IMAGE, Some("resolve"), "--image");
             }
         }
         if let Some(cmd) = &self.cmd {
-            draft.set("cmd", cmd.clone(), "--cmd");
+            draft.edit("--cmd").cmd.set(cmd);
         }
-        let before = Draft::of(draft.definition());
+        let before = draft.clone();
         // Removed first, so that something can be removed and added anew in one go.
         let absent = self.removals.apply(draft)?;
         network::change(draft, &self.removals.network_rm, &self.network_add)?;
@@ -353,7 +357,7 @@ impl Removals {
             absent.extend(constraint.remove_from(draft, &option).err());
         }
         if !self.generic_resource_rm.is_empty() {
-            draft.set("gpus", 0, "--generic-resource-rm");
+            draft.edit("--generic-resource-rm").gpus.set(0);
         }
         for (flag, values) in [
             ("--env-rm", &self.env_rm),
@@ -385,10 +389,8 @@ impl Removals {
 fn remove(draft: &mut Draft, kind: &str, value: &str, option: &str) -> bool {
     let has_name = |pair: &str| name_in(pair) == name_in(value);
     match kind {
-        "env" | "label" => {
-            let entries = draft.edit(if kind == "env" { "env" } else { "labels" }, option);
-            entries.as_object_mut().is_some_and(|entries| entries.remove(value).is_some())
-        }
+        "env" => draft.edit(option).env.remove(value).is_some(),
+        "label" => draft.edit(option).labels.remove(value).is_some(),
         "mount" => mounts::remove(draft, value, option),
         "secret" => secrets::remove(draft, false, value, option),
         "config" => {

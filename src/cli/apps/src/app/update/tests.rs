@@ -11,7 +11,7 @@ struct Line {
 fn changes(line: &str) -> Result<serde_json::Value, String> {
     let words = ["update", "web"].into_iter().chain(line.split_whitespace());
     let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
-    let mut draft = Draft::of(json!({
+    let mut draft = Draft::of(&json!({
         "id": "/web",
         "instances": 5,
         "env": {"A": "1", "B": "2"},
@@ -23,7 +23,8 @@ fn changes(line: &str) -> Result<serde_json::Value, String> {
             "docker": {"image": "nginx:1", "forcePullImage": true},
             "portMappings": [{"containerPort": 80, "hostPort": 80, "servicePort": 10_000}],
         },
-    }));
+    }))
+    .unwrap();
     let absent = line.flags.apply(&mut draft).map_err(|failure| failure.to_string())?;
     absent.first().map_or(Ok(draft.changes()), |mistake| Err(mistake.to_string()))
 }
@@ -55,7 +56,7 @@ fn only_what_was_named_changes() {
 fn updated(mut app: Value, lines: &str) -> Result<Value, String> {
     for line in lines.split(';') {
         let words = meros_draft::words::split(&format!("update web {line}"))?;
-        let mut draft = Draft::of(app);
+        let mut draft = Draft::of(&app).unwrap();
         let flags = Line::try_parse_from(words).map_err(|error| error.to_string())?.flags;
         let absent = flags.apply(&mut draft).map_err(|failure| failure.to_string())?;
         assert!(absent.is_empty(), "{absent:?}");
