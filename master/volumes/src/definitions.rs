@@ -1,11 +1,12 @@
 //! Finds an app, a pod or a job whose definition names a volume, and would start on an empty one after its removal.
 //!
 //! The leader asks the frameworks behind the one address, so it stores nothing and knows a definition's removal at
-//! once. It can't ask a framework that is away: then only the trash protects the data.
+//! once. A framework that is away may have any definition.
 
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Limited};
+use meros_master_core::{Answer, Input};
 use meros_master_term::Term;
 use meros_master_term::directory::{BATCH, MARATHON};
 use meros_master_term::known_agents::is_known;
@@ -29,8 +30,13 @@ pub async fn find_definition(term: &Term, volume: &Key) -> Option<String> {
     }
     let is_own =
         |role: &str| term.objects.read(|it| it.table.namespace_of_role(role) == volume.namespace);
-    let (apps, pods) =
-        tokio::join!(get(term, MARATHON, "/v2/apps"), get(term, MARATHON, "/v2/pods"));
+    let unknown =
+        |name| Some(format!("framework {name}, which doesn't answer, may have a definition that"));
+    let (Some(apps), Some(pods)) =
+        tokio::join!(get(term, MARATHON, "/v2/apps"), get(term, MARATHON, "/v2/pods"))
+    else {
+        return unknown(MARATHON);
+    };
     let of_marathon = |noun: &str, all: &Value, volumes: &str, instances: &str| {
         let user = items(all).find(|spec| {
             let count = spec.pointer(instances).and_then(Value::as_u64).unwrap_or(0);
@@ -47,7 +53,8 @@ pub async fn find_definition(term: &Term, volume: &Key) -> Option<String> {
     }
     let mut after = String::new();
     loop {
-        let page = get(term, BATCH, &format!("/v1/batch/jobs?limit=1000&after={after}")).await;
+        let path = format!("/v1/batch/jobs?limit=1000&after={after}");
+        let Some(page) = get(term, BATCH, &path).await else { return unknown(BATCH) };
         // A job of a single run removes itself.
         let user = items(&page["jobs"]).find(|job| {
             job["deleteAfterSeconds"].is_null()
@@ -76,14 +83,24 @@ fn names(volumes: &Value, numbers: Option<u64>, wanted: &str) -> bool {
     })
 }
 
-/// Null unless the framework answers.
-async fn get(term: &Term, framework: &str, path: &str) -> Value {
+/// `None`: the framework is away. Null: the cluster has none of this name that masters may ask.
+async fn get(term: &Term, framework: &str, path: &str) -> Option<Value> {
+    if term.directory.framework(framework).is_none() {
+        let view = term.ask(false, |reply| Input::ViewWithoutTasks { reply }).await;
+        let Ok(Answer::View(snapshot)) = view else { return None };
+        let mut named =
+            snapshot.frameworks.iter().filter(|it| &*it.spec.name == framework).peekable();
+        return (named.peek().is_none() || named.any(|it| it.connected)).then_some(Value::Null);
+    }
     let exchange = async {
         let answer = ask_as_master(term, framework, path).await?;
+        if !answer.status().is_success() {
+            return answer.status().is_client_error().then_some(Value::Null);
+        }
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()?;
         serde_json::from_slice(&body.to_bytes()).ok()
     };
-    tokio::time::timeout(TIMEOUT, exchange).await.ok().flatten().unwrap_or_default()
+    tokio::time::timeout(TIMEOUT, exchange).await.ok()?
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

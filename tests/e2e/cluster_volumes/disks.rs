@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use rustix::process::Signal;
+
 use super::moves::{Cluster, kill};
 use super::{all_deleted, released, status};
 use crate::app_waiting::check;
@@ -99,6 +101,9 @@ async fn a_removed_volume_stays_in_the_trash_apart_from_the_next_of_its_name() {
     let id = text(&old["id"]);
     cluster.succeeds("app suspend writer", &[]).await;
     check(&cluster.run("volume rm db").await, 1, &["the app /writer names the volume db"]);
+    cluster.marathon.process.signal(Signal::STOP);
+    check(&cluster.run("volume rm db").await, 1, &["marathon, which doesn't answer, may have"]);
+    cluster.marathon.process.signal(Signal::CONT);
     cluster.succeeds("volume rm db --force", &[&format!("volume reinstate {id}")]).await;
     until("the beginning of its day", async || {
         let entry = master.get(&format!("/objects/volume-deletions/{id}")).await;

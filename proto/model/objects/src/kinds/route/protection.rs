@@ -351,6 +351,12 @@ mod tests {
         assert!(route.withdrawn && route.rules[0].is_protected());
     }
 
+    #[test]
+    fn a_stored_route_keeps_the_mark_of_its_closed_ports() {
+        let sample = include_str!("../../../../../../tests/formats/0.5.0/closed-route.json");
+        assert!(super::super::Route::has_closed_ports(&serde_json::from_str(sample).unwrap()));
+    }
+
     /// Reads rules such as `a,b/admin login=x strip`, which are separated by `;`.
     fn rules(text: &str) -> Vec<Value> {
         let rule = |text: &str| {
