@@ -340,6 +340,9 @@ async fn without_a_majority_masters_report_no_leader() {
     let refused = last.api.post("/api/v1", &call).await;
     assert_eq!((refused.status, refused.header("meros-error")), (503, "no-leader"));
     last.api.send(Method::GET, "/health", "").await.expect(200);
+    let (lost, left) = (killed[0].address(), last.address());
+    let status = Process::run(&home, &["status", "--master", &format!("{lost},{left}")]).await;
+    check(&status, 1, &[&format!("start {lost}, or follow the runbook")]);
     last.stop_allowing(CHANGING).await;
 }
 

@@ -26,7 +26,7 @@ async function run(dryRun) {
   if (!answer.ok) return byId("verdict").replaceChildren(refusal(answer));
   if (!answer.body.succeeded) return byId("verdict").replaceChildren(notice("bad", dryRun ? "The file can't be deployed." : "The deployment has failed."));
   const link = element("a", { href: `/ui/apps?${new URLSearchParams({ id: answer.body.id })}` }, "Open the project");
-  byId("verdict").replaceChildren(dryRun ? notice("good", "The file is valid. This would change:") : notice("good", "It is deployed. ", link));
+  byId("verdict").replaceChildren(dryRun ? notice("good", "The file is valid. This would change:") : notice("good", "The deployment has begun. Its page shows whether the services start. ", link));
   deploy.hidden = !dryRun || JSON.stringify(sent) !== JSON.stringify(fields());
   (dryRun ? deploy : link).focus();
 }

@@ -114,10 +114,6 @@ impl Field {
         Self::new("number", label, pointer)
     }
 
-    pub const fn checkbox(label: &'static str, pointer: &'static str) -> Self {
-        Self::new("checkbox", label, pointer).optional()
-    }
-
     /// A list of texts, typed with commas between them.
     pub const fn words(label: &'static str, pointer: &'static str) -> Self {
         Self::new("words", label, pointer)

@@ -56,19 +56,27 @@ fn volumes(cx: &Context, all: &[Arc<Object>]) -> Html {
     });
     let table = cx.table("Saved volumes", &["Volume", "Backup", "Size", "Actions"]);
     table.rows(saved, |(key, volume, last)| {
-        let restore = Button::new("Restore", "POST", route("restore", key))
+        let order = |label| Button::new(label, "POST", route("restore", key)).fails_with("/error");
+        let host =
+            || Field::text("On another host than the volume's (optional)", "/agent").optional();
+        let restore = order("Restore")
             .body(json!({"volume": volume, "to": format!("{volume}-restored")}))
-            .ask(format!("Restore {volume} as a new volume. To replace an existing one, suspend its apps first."))
+            .ask(format!("Restore {volume} as a new volume."))
             .field(Field::snapshot("Snapshot", "/snapshot"))
             .field(Field::text("Into the volume", "/to"))
-            .field(Field::checkbox("Replace that volume's data", "/replace"))
-            .field(Field::text("On another host than the volume's (optional)", "/agent").optional())
-            .fails_with("/error");
+            .field(host());
+        let replace = order("Replace data")
+            .body(json!({"volume": volume, "to": volume, "replace": true}))
+            .warn(format!(
+                "Replace the data in {volume} with that of a snapshot? Suspend its apps first."
+            ))
+            .field(Field::snapshot("Snapshot", "/snapshot"))
+            .field(host());
         cells![
             volume,
             key.title(),
             show::bytes(last.bytes),
-            show::list(objects::may_change(cx, key).then_some(restore))
+            html! { @if objects::may_change(cx, key) { div.buttons { (restore) (replace) } } }
         ]
     })
 }

@@ -5,6 +5,7 @@ pub(super) mod attention;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use meros_cli_shared::client::addresses::BatchAddress;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::client::with_json::WithJson;
@@ -14,8 +15,10 @@ use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::listing::Listing;
 use meros_cli_shared::output::numbers::{elapsed, number};
 use meros_cli_shared::output::table::{colours, painted};
-use meros_sdk::http::StatusCode;
+use meros_proto::error_code::ErrorCode;
+use meros_sdk::http::{Method, StatusCode};
 use serde_json::json;
+use tokio::time::timeout;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
@@ -26,12 +29,19 @@ pub(crate) struct Flags {
     _batch: BatchAddress,
 }
 
+const PROBE_LIMIT: Duration = Duration::from_secs(3);
+
 /// Prints the state of master, agents, tasks and Marathon. Fails if the master can't be reached.
 pub(crate) async fn run(Flags { listing, .. }: Flags) -> Result<(), Failure> {
     let master = Api::master(&listing.cluster.master);
     // A standby answers with its own metrics. This request takes the client to the leader, unless the standby
     // forwards it: then `leader` does.
-    let agents = Agents::all(&master).await?;
+    let agents = match Agents::all(&master).await {
+        Err(failure) if failure.has_code(ErrorCode::NoLeader) => {
+            return Err(failure.hint(without_majority(&listing.cluster.master).await));
+        }
+        agents => agents?,
+    };
     let metrics = match master.get::<BTreeMap<String, f64>>("/metrics/snapshot?leader=true").await {
         Err(failure) if !failure.has_status(StatusCode::FORBIDDEN) => return Err(failure),
         metrics => metrics,
@@ -72,6 +82,24 @@ pub(crate) async fn run(Flags { listing, .. }: Flags) -> Result<(), Failure> {
     }
     attention::print(&list, listing.format);
     Ok(())
+}
+
+/// Names the masters among `addresses` that don't answer, and the way out.
+async fn without_majority(addresses: &str) -> String {
+    let ask = async |address| {
+        let answer = timeout(PROBE_LIMIT, Api::master(address).bytes(Method::GET, "/health")).await;
+        let answers = answer.is_ok_and(|answer| answer.err().is_none_or(|it| it.is_answer()));
+        (!answers).then_some(address)
+    };
+    let silent =
+        Vec::from_iter(join_all(addresses.split(',').map(ask)).await.into_iter().flatten());
+    let start = match silent.is_empty() {
+        true => "start the other servers".to_owned(),
+        false => format!("start {}", silent.join(" and ")),
+    };
+    format!(
+        "most masters have to run and reach each other: {start}, or follow the runbook \"Recover after most servers are lost\""
+    )
 }
 
 async fn print_master(master: &Api, metrics: &BTreeMap<String, f64>, agents: &[Agent]) {
