@@ -7,7 +7,9 @@ use crate::{Deployed, Selection};
 
 /// Maps a file in a cluster whose app of the service `a` has the label `defaults`, or none.
 fn update(text: &str, defaults: Option<&str>) -> Mapped {
-    let app = json!({"labels": {"MEROS_COMPOSE_SERVICE": "a", "MEROS_COMPOSE_DEFAULTS": defaults}});
+    let labels = [("MEROS_COMPOSE_SERVICE", Some("a")), ("MEROS_COMPOSE_DEFAULTS", defaults)];
+    let app =
+        json!({"labels": Value::from_iter(labels.into_iter().filter(|label| label.1.is_some()))});
     map_for(
         &[("c.yaml", text.as_bytes())],
         &Selection::default(),

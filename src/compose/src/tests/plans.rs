@@ -6,7 +6,7 @@ use meros_api::workload::{Task, Workload};
 use serde_json::{Value, json};
 
 use super::stack_for;
-use crate::plan::{self, Action, NextRun, Removals, Store, Wait, Waiting, Wishes};
+use crate::plan::{self, Action, NextRun, PlannedStep, Removals, Store, Wait, Waiting, Wishes};
 use crate::{Deployed, Selection, Stack};
 
 /// The service that a word of a case stands for.
@@ -123,9 +123,13 @@ fn decide(before: &str, files: &str, options: &str) -> String {
     };
     let changed = changed(&stack, &present);
     let steps = plan::steps(&stack, &present, &changed, waiting);
-    let steps = steps.iter().map(|step| {
+    let mut order = Vec::from_iter(0..steps.len());
+    order.sort_by_key(|at| depth(&steps, *at));
+    let number = |at: &usize| order.iter().position(|other| other == at).unwrap();
+    let steps = order.iter().map(|at| &steps[*at]).map(|step| {
         let what = describe(&stack, &changed, &step.action);
-        let after = String::from_iter(step.after.iter().map(|at| format!(" after #{at}")));
+        let after =
+            String::from_iter(step.after.iter().map(|at| format!(" after #{}", number(at))));
         match step.wait {
             Wait::Not => format!("{what}{after} (no wait)"),
             Wait::Briefly => format!("{what}{after} (briefly)"),
@@ -134,6 +138,11 @@ fn decide(before: &str, files: &str, options: &str) -> String {
     });
     let warnings = warnings.iter().map(|line| format!("warn: {line}"));
     Vec::from_iter(removals.chain(steps).chain(warnings)).join("; ")
+}
+
+/// Steps run side by side. A case lists each after those that it waits for.
+fn depth(steps: &[PlannedStep<'_>], at: usize) -> usize {
+    steps[at].after.iter().map(|before| 1 + depth(steps, *before)).max().unwrap_or(0)
 }
 
 fn describe(stack: &Stack, changed: &BTreeSet<String>, action: &Action<'_>) -> String {
