@@ -128,7 +128,8 @@ class Files(WithDatabase):
         before = [tasks(self.three, app) for app in ("web", "db", "blog/site")]
         meros(self.one, "namespace update shop --allow host-network")
         self.apply("--prune")
-        self.assertEqual(self.diff("--prune"), "no differences\n")
+        hidden = "except perhaps in hidden values, which `apply` always sends: secret shop/page"
+        self.assertEqual(self.diff("--prune"), f"no differences, {hidden}\n")
         self.assertEqual([tasks(self.three, app) for app in ("web", "db", "blog/site")], before)
 
     def change_a_secret_with_its_app(self):

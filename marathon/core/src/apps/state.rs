@@ -50,9 +50,9 @@ struct HostMount {
 }
 
 impl HostMount {
-    /// `None` unless it may hold data.
+    /// `None` for a path in the sandbox, or one at which the container keeps temporary files.
     fn new(source: &str, target: &str) -> Option<Self> {
-        (may_hold_data(source) && !is_scratch(target))
+        (source.starts_with('/') && !is_scratch(target))
             .then(|| Self { source: source.into(), target: target.to_owned() })
     }
 
@@ -92,7 +92,9 @@ impl RunSpec {
 
     /// Where its containers have the writable host paths that may hold data.
     pub(crate) fn host_data(&self) -> impl Iterator<Item = String> {
-        self.host_mounts().map(|mount| mount.target)
+        let lasting =
+            self.host_mounts().filter(|mount| may_hold_data(&mount.source.to_string_lossy()));
+        lasting.map(|mount| mount.target)
     }
 
     fn host_mounts(&self) -> impl Iterator<Item = HostMount> {
@@ -154,6 +156,24 @@ impl RunSpec {
     /// Whether one of its mounts hides what a container would otherwise have at `path`.
     pub(crate) fn mounts_over(&self, path: &str) -> bool {
         self.mount_points().any(|point| Path::new(path).starts_with(point))
+    }
+
+    /// The same, also by an option of `docker run`, such as that for a tmpfs.
+    pub(crate) fn hides(&self, path: &str) -> bool {
+        let parameters = self.docker().into_iter().flat_map(|docker| &docker.parameters);
+        let mut targets = parameters.filter_map(|Parameter { key, value }| match key.as_str() {
+            "tmpfs" => value.split(':').next().map(str::to_owned),
+            "volume" => Volume::parse(value)
+                .ok()
+                .filter(|it| it.source.is_some())
+                .map(|it| it.target.to_owned()),
+            "mount" => {
+                let mount = Mount::parse(value).ok()?;
+                (mount.kind != MountKind::Volume || mount.source.is_some()).then_some(mount.target)
+            }
+            _ => None,
+        });
+        self.mounts_over(path) || targets.any(|target| Path::new(path).starts_with(target))
     }
 
     /// Whether one of its containers is expected to have a database at `path`.

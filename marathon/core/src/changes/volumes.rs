@@ -17,6 +17,12 @@ impl Marathon {
         // A preview may be of a change that follows the other writer's removal, as in `compose up --prune`.
         let root = (!draft.dry_run).then_some(&draft.root);
         let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
+        let mut restored = put.clone().filter(|_| draft.is_restore && draft.undoes.is_none());
+        if let Some(why) = restored
+            .find_map(|new| self.database_left_by_rollback(self.root.apps.get(&new.id)?, new))
+        {
+            return Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
+        }
         for new in put.filter(|spec| spec.has_named_volumes() && draft.undoes.is_none()) {
             let old = self.root.apps.get(&new.id).map(AsRef::as_ref);
             let left_behind = old.and_then(|old| self.volume_left_behind(old, new));

@@ -76,12 +76,12 @@ pub(crate) fn way_around(marathon: &Marathon, spec: &RunSpec) -> Option<String> 
     own.find_map(|(key, rules)| {
         let mut ports = ports_to(spec, rules.iter());
         ports.retain(|port| !port.is_wanted_open(&listeners));
-        let protected = listeners.iter().filter(|listener| ports.contains(&listener.port));
-        let opening = protected.flat_map(Listener::openings).next()?;
+        let mut protected = listeners.iter().filter(|listener| ports.contains(&listener.port));
+        let (port, opening) = protected.find_map(|it| Some((it.port, it.openings().into_iter().next()?)))?;
+        let options = port.closing_options(&opening);
         Some(format!(
             "{opening} would let everybody go around the login or the allowed addresses of the route {}. Close \
-             it with `meros app update {app} --domain-open-port=false`, and --publish-rm if it is published, or \
-             leave it open with --domain-open-port",
+             it with `meros app update {app} {options}`, or leave it open with --domain-open-port",
             key.name
         ))
     })

@@ -66,6 +66,16 @@ impl Port {
         Listener::all(spec).iter().map(|listener| listener.port).collect()
     }
 
+    /// The options of `meros app update` that close `opening`, and keep the port for the gateways.
+    pub fn closing_options(self, opening: &Opening) -> String {
+        match (self, opening) {
+            (Self::Number(own), Opening::Published(_) | Opening::FixedHostPort(_)) => {
+                format!("--publish-rm {own} -p {own} --domain-open-port=false")
+            }
+            _ => "--domain-open-port=false".to_owned(),
+        }
+    }
+
     /// Whether the user has asked for an open port, on one of the app's `listeners` for it.
     pub fn is_wanted_open(self, listeners: &[Listener<'_>]) -> bool {
         listeners.iter().any(|other| other.port == self && other.privacy() == Some("false"))

@@ -24,7 +24,7 @@ const START_FIRST: UpgradeStrategy =
     UpgradeStrategy { minimum_health_capacity: 1.0, maximum_over_capacity: 1.0 };
 
 /// Puts a volume with data on the first agent. `status` has further fields.
-fn put_volume(world: &mut World, (namespace, name): (&str, &str), mut status: Value) {
+pub(crate) fn put_volume(world: &mut World, (namespace, name): (&str, &str), mut status: Value) {
     status["agent"] = json!({"id": "agent-0", "hostname": "h0", "disk": "d"});
     status["claims"] = json!([{"disk": "d"}]);
     status["generation"] = 1.into();
@@ -306,6 +306,23 @@ fn each_change_that_hides_data_from_its_app_is_warned_of_or_refused() {
             Some(warnings) => assert_eq!(result.unwrap().empty_starts, warnings),
             None => assert!(refusal(result).contains("volume create new --namespace default")),
         }
+    }
+}
+
+#[test]
+fn no_rollback_leaves_a_database_without_a_volume() {
+    for (database, is_refused) in [(Some("Redis"), true), (None, false)] {
+        let mut world = World::with_feed(1, 2);
+        put_volume(&mut world, DATA, json!({"database": database}));
+        world.deploy(&[mounting("data", "/data")]);
+        let earlier = PutApp { spec: with_volumes("/db", 1, &[]).into(), expect: Expect::Any };
+        let result = world.change(RootChange::RestoreApp(earlier), false);
+        assert_eq!(
+            format!("{result:?}").contains("lacks the volume data"),
+            is_refused,
+            "{result:?}"
+        );
+        assert_eq!(result.is_ok(), !is_refused);
     }
 }
 

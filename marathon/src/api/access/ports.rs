@@ -58,11 +58,11 @@ pub(super) fn close(
             if can_be_closed && (is_restarted || !known.contains(&opening)) {
                 closed.push(listener.place);
             } else if !known.contains(&opening) {
-                return Err(refusal(spec, &opening));
+                return Err(refusal(spec, port, &opening));
             }
         }
         if let Some(route) = route_around_first_login(spec, stored, of_users, position) {
-            return Err(refusal(spec, &Opening::Route(route.to_owned())));
+            return Err(refusal(spec, port, &Opening::Route(route.to_owned())));
         }
     }
     for place in closed {
@@ -90,8 +90,15 @@ fn route_around_first_login<'a>(
     rules.filter(|rule| rule.is_protected()).find_map(|rule| of_users.around(spec, rule))
 }
 
-fn refusal(spec: &RunSpec, opening: &Opening) -> ApiError {
+fn refusal(spec: &RunSpec, port: Port, opening: &Opening) -> ApiError {
     let remedy = match opening {
+        Opening::Published(_) | Opening::FixedHostPort(_) if spec.routes.is_empty() => {
+            format!(
+                "Close it with `meros app update {} {}`",
+                spec.id,
+                port.closing_options(opening)
+            )
+        }
         Opening::Published(_) | Opening::FixedHostPort(_) => {
             "Don't publish it (--publish-rm, or `expose` in place of `ports`)".to_owned()
         }
@@ -103,7 +110,7 @@ fn refusal(spec: &RunSpec, opening: &Opening) -> ApiError {
         }
     };
     let why = format!(
-        "{opening} would let everybody reach {} without the login or the allowed addresses of its domains. {remedy}, \
+        "{opening} would let everybody reach {} without the login or the allowed addresses of its routes. {remedy}, \
          or leave it open with --domain-open-port, which gives it the label {PRIVATE}=false",
         spec.id
     );

@@ -10,7 +10,9 @@ use meros_api::workload::{Field, Labels};
 use meros_proto::labels::COMPOSE_SERVICE;
 
 pub use self::removals::{Removal, Removals, Wishes};
-pub use self::steps::{Action, NextRun, PlannedStep, Store, Wait, Waiting, steps, unhealthy};
+pub use self::steps::{
+    Action, NextRun, PlannedStep, Store, Wait, Waiting, is_outdated, steps, unhealthy,
+};
 
 /// The name of the service that an app or a job with these labels was made from.
 pub fn service_of(labels: &Field<Labels>) -> Option<&str> {

@@ -112,9 +112,7 @@ pub fn steps<'a>(
                     wait = Wait::Briefly;
                 }
                 let store = match find(&job.definition.id).and_then(Workload::as_job) {
-                    Some(old)
-                        if changed.contains(&*old.id) || ended_before(old, job.files_changed) =>
-                    {
+                    Some(old) if changed.contains(&*old.id) || is_outdated(job, present) => {
                         Store::Replace(old)
                     }
                     Some(old) => Store::Keep(old),
@@ -128,9 +126,12 @@ pub fn steps<'a>(
     planned.collect()
 }
 
-fn ended_before(job: &workload::Job, change: Option<Timestamp>) -> bool {
-    let end = job.state().last_run.and_then(|run| Timestamp::parse(&run.ended_at?));
-    end.is_some() && end < change
+/// Whether the job's last run has ended before the last change of the files that it mounts.
+pub fn is_outdated(job: &crate::jobs::Job, present: &[Workload]) -> bool {
+    let stored =
+        present.iter().filter_map(Workload::as_job).find(|old| old.id == job.definition.id);
+    let end = stored.and_then(|old| Timestamp::parse(&old.state().last_run?.ended_at?));
+    end.is_some() && end < job.files_changed
 }
 
 /// An ended task only stands for its volumes.

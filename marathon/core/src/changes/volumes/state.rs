@@ -62,6 +62,13 @@ fn obstacle(
         let why = format!("the files in the VOLUMEs of {app} belong to the container name {name}");
         return Some(("/containers", why));
     }
+    if let Some((part, whole)) = hidden_part(instance, new) {
+        let why = format!(
+            "the new mount would hide what {app} has at {part}, in its image's VOLUME {whole}: first give \
+             it a new named volume at {whole}, which takes the files over"
+        );
+        return Some(("/container/volumes", why));
+    }
     let are_paths_known = instance.image_home.as_ref().is_some_and(|home| home.paths.is_some());
     let path = hidden_paths(marathon, instance, new)
         .filter(|path| are_paths_known || instance.spec.has_database_at(path))
@@ -82,14 +89,29 @@ fn lost_container<'a>(old: &'a RunSpec, new: &RunSpec) -> Option<&'a str> {
         .map(|container| container.name.as_str())
 }
 
-/// Whether the mount at `path` has data of its own, as when a user goes back to an earlier volume.
+/// A new place for data within a `VOLUME` that stays, and that `VOLUME`.
+fn hidden_part<'a>(instance: &'a Instance, new: &'a RunSpec) -> Option<(&'a str, &'a str)> {
+    let paths = instance.image_home.as_ref()?.paths.as_ref()?;
+    let databases = new.mount_points().filter(|point| new.has_database_at(point));
+    let places = new.writes().into_iter().map(|write| write.path).chain(databases);
+    places.filter(|place| !instance.spec.hides(place)).find_map(|place| {
+        let is_around =
+            |path: &&String| *path != "/" && !new.hides(path) && Path::new(place).starts_with(path);
+        Some((place, paths.iter().find(is_around)?.as_str()))
+    })
+}
+
+/// Whether the mount at `path` has data of the app, as when a user goes back to an earlier volume.
 fn brings_data(marathon: &Marathon, instance: &Instance, new: &RunSpec, path: &str) -> bool {
     let writes = new.writes();
     let mut covering = writes.iter().filter(|write| Path::new(path).starts_with(write.path));
     instance.has_data()
         || covering.any(|write| {
             let name = write.volume.name_for(instance.number());
+            let mut earlier =
+                marathon.history.get(&new.id).into_iter().flat_map(|all| all.values());
             marathon.volume_facts.has_data(marathon.namespace_of(new), &name)
+                && earlier.any(|spec| spec.named_volumes().any(|it| it.name == write.volume.name))
         })
 }
 
@@ -121,6 +143,6 @@ pub(crate) fn hidden_paths<'a>(
     };
     paths
         .into_iter()
-        .filter(|path| new.mounts_over(path) && !instance.spec.mounts_over(path))
+        .filter(|path| new.hides(path) && !instance.spec.hides(path))
         .filter(|path| !takes_over(marathon, instance, new, path))
 }

@@ -23,6 +23,7 @@ use crate::agent_feed::snapshot;
 use crate::containers::docker;
 use crate::secrets::{send, with_secret};
 use crate::space::{restore, scale};
+use crate::volume_safety::put_volume;
 use crate::world::{World, app, changed, id, put, task_of};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -380,7 +381,16 @@ fn a_change_that_replaces_a_sent_file_says_so() {
 #[test]
 fn no_new_mount_hides_plain_files() {
     let spec = with_image("/with-volume-notes", "notes", 1);
-    Case::new(spec.clone()).refuse(with_host_path(spec, "/srv/notes", "/data"));
+    let mut case = Case::new(spec.clone());
+    case.refuse(with_host_path(spec.clone(), "/srv/notes", "/data"));
+    for (key, value) in [
+        ("tmpfs", "/data:size=1m"),
+        ("mount", "type=tmpfs,target=/data"),
+        ("volume", "other:/data"),
+    ] {
+        case.refuse(RunSpec { container: with_parameter(key, value).container, ..spec.clone() });
+    }
+    case.apply(put(RunSpec { container: with_parameter("tmpfs", "/other").container, ..spec }));
 }
 
 #[test]
@@ -396,6 +406,10 @@ fn a_new_volume_at_the_path_of_a_database_takes_it_over_on_its_host() {
     let mut case = Case::new(spec.clone());
     let places = case.places();
     case.refuse(with_volume(spec.clone(), "/var/lib/postgresql", Vec::new()));
+    case.refuse(with_volume(spec.clone(), &format!("{POSTGRES_DATA}/pg_wal"), Vec::new()));
+    let mut beside_data = Case::new(spec.clone());
+    put_volume(&mut beside_data.world, ("default", "db"), serde_json::json!({}));
+    beside_data.refuse(with_volume(spec.clone(), POSTGRES_DATA, Vec::new()));
     let empty = Parameter { key: "nocopy".into(), value: "true".into() };
     case.refuse(with_volume(spec.clone(), POSTGRES_DATA, vec![empty]));
     assert_eq!(case.apply(put(with_volume(spec, POSTGRES_DATA, Vec::new()))), []);
@@ -407,8 +421,8 @@ fn no_two_databases_have_the_same_path_of_one_host() {
     let database = |name, instances, host| {
         with_host_path(with_image(name, "postgres", instances), host, POSTGRES_DATA)
     };
-    let mut case = Case::new(database("/first", 1, "/srv/db"));
-    for spec in [database("/first", 2, "/srv/db"), database("/renamed", 2, "/srv/db/")] {
+    let mut case = Case::new(database("/first", 1, "/var/tmp/db"));
+    for spec in [database("/first", 2, "/var/tmp/db"), database("/renamed", 2, "/var/tmp/db/")] {
         send(&mut case.world, &put(spec), false).unwrap();
         case.world.run_for(MINUTE);
     }

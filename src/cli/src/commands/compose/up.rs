@@ -170,7 +170,12 @@ pub(super) async fn run(
             "the values of secrets and configs aren't compared: one that differs also updates its services"
         );
     }
-    let (stack, Preview { definitions, changes, changes_apps }) = (&stack, checked);
+    let (stack, Preview { definitions, mut changes, changes_apps }) = (&stack, checked);
+    for job in stack.jobs.iter().filter(|job| job.runs && plan::is_outdated(job, &before.all)) {
+        if changes.iter().all(|change| change.id != *job.definition.id) {
+            changes.push(previews::Change::new(&job.definition.id, "run", None));
+        }
+    }
     let locate = |path: &str| stack.locate(path);
     let changed = changes.iter().map(|it| it.id.clone()).collect();
     differences.extend(flags.print(&removals, changes));
