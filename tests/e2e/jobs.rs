@@ -232,9 +232,10 @@ async fn jobs_and_runs_of_any_release_are_found_again() {
         let mut batch = Role::start(&home, "batch", &line).await;
         for (path, answer) in answers {
             let mut found = batch.api.get(path).await;
-            // Runs have this further field since 0.4.0.
-            if answer.get("definition").is_none() {
-                found.as_object_mut().and_then(|it| it.remove("definition"));
+            // Runs have these further fields since 0.4.0 and 0.5.0.
+            for field in ["definition", "reasons"].into_iter().filter(|it| answer.get(it).is_none())
+            {
+                found.as_object_mut().and_then(|it| it.remove(field));
             }
             assert_eq!(found, *answer, "{path}");
             compared += 1;

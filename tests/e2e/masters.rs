@@ -343,7 +343,7 @@ async fn without_a_majority_masters_report_no_leader() {
     let (lost, left) = (killed[0].address(), last.address());
     let status = Process::run(&home, &["status", "--master", &format!("{lost},{left}")]).await;
     check(&status, 1, &[&format!("start {lost}, or follow the runbook")]);
-    last.stop_allowing(CHANGING).await;
+    last.stop_allowing(&[CHANGING, &["no leader"]].concat()).await;
 }
 
 #[tokio::test]

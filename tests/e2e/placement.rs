@@ -162,7 +162,7 @@ async fn an_app_waits_for_the_app_that_it_must_be_near_and_why_says_so() {
     cache["placement"] = json!({"affinity": ["db"]});
     dev.marathon.post("/v2/apps", &cache).await.expect(201);
     why_not(&dev.marathon, "/cache", "UnfulfilledConstraint").await;
-    let words = ["near /db, which runs nowhere", "a place near db (by agent)"];
+    let words = ["near /db, which runs nowhere", "a place near /db (by agent)"];
     check(&dev.verb(&["app", "why", "cache"]).await, 0, &words);
     let db = deploy(&dev.marathon, &sleeper("/db", 1)).await;
     assert_eq!(hosts(&running(&dev.marathon, "cache", 2).await), [hosts(&db)[0]; 2]);
