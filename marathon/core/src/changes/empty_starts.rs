@@ -56,21 +56,6 @@ impl Marathon {
         })
     }
 
-    /// Why a rollback to `new` is refused: nobody has asked for an empty database. That of a failed update has its files.
-    pub(super) fn database_left_by_rollback(&self, old: &RunSpec, new: &RunSpec) -> Option<String> {
-        let has_place = !new.writes().is_empty() || new.host_data().next().is_some();
-        if has_place || self.reconciler.of(&new.id).is_unfinished() {
-            return None;
-        }
-        self.lost_mounts(old, new).into_iter().find_map(|start| {
-            let EmptyStart::LeftDatabase { app, volume } = start else { return None };
-            Some(format!(
-                "that version of {app} lacks the volume {volume}, so its database would start empty. Make the \
-                 other changes with `meros app update`, where --mount-rm also removes the volume"
-            ))
-        })
-    }
-
     /// Compares `new` with the definition that it replaces, and with those that still run, as after a failed update.
     fn lost_mounts(&self, old: &RunSpec, new: &RunSpec) -> BTreeSet<EmptyStart> {
         let mut found = BTreeSet::new();
@@ -140,6 +125,25 @@ impl Marathon {
     fn database_in(&self, spec: &RunSpec, volume: &str) -> Option<&str> {
         self.volume_facts.limit(self.namespace_of(spec), volume)?.database.as_deref()
     }
+}
+
+/// Why a rollback to `new` is refused: nobody has asked for an empty database. That of a failed update has its files.
+pub(super) fn database_left_by_rollback(
+    marathon: &Marathon,
+    old: &RunSpec,
+    new: &RunSpec,
+) -> Option<String> {
+    let has_place = !new.writes().is_empty() || new.host_data().next().is_some();
+    if has_place || marathon.reconciler.of(&new.id).is_unfinished() {
+        return None;
+    }
+    marathon.lost_mounts(old, new).into_iter().find_map(|start| {
+        let EmptyStart::LeftDatabase { app, volume } = start else { return None };
+        Some(format!(
+            "that version of {app} lacks the volume {volume}, so its database would start empty. Make the \
+             other changes with `meros app update`, where --mount-rm also removes the volume"
+        ))
+    })
 }
 
 /// The files that an instance loses when its task ends because `new` follows `old`.

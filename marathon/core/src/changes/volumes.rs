@@ -5,6 +5,7 @@ pub(super) mod state;
 use meros_proto::ids::AgentId;
 
 use super::Draft;
+use super::empty_starts::database_left_by_rollback;
 use crate::apps::RunSpec;
 use crate::output::{ChangeError, Violation};
 use crate::secrets::versions;
@@ -19,7 +20,7 @@ impl Marathon {
         let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
         let mut restored = put.clone().filter(|_| draft.is_restore && draft.undoes.is_none());
         if let Some(why) = restored
-            .find_map(|new| self.database_left_by_rollback(self.root.apps.get(&new.id)?, new))
+            .find_map(|new| database_left_by_rollback(self, self.root.apps.get(&new.id)?, new))
         {
             return Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
         }

@@ -138,14 +138,14 @@ fn a_new_server_that_writes_to_no_mount_starts_first() {
 fn the_retries_of_a_check_reach_the_agent_unless_that_would_restart_the_service() {
     let text = b"services: {a: {image: x, healthcheck: {test: ping, retries: 10}}}";
     let label = "/labels/MEROS_IMAGE_HEALTHCHECK";
-    let mut app = map(&[("c.yaml", text)]).group["apps"][0].take();
+    let mut app = map(&[("c.yaml", text)]).apps.remove(0);
     for wanted in [json!("retries=10"), Value::Null] {
         map_for(
             &[("c.yaml", text)],
             &Selection::default(),
-            &super::deployed_as([&app].into_iter()),
+            &super::deployed_as([&json!(app)].into_iter()),
         )
         .assert_has(label, &wanted);
-        *app.pointer_mut(label).expect("a new service has it") = Value::Null;
+        app.labels.remove("MEROS_IMAGE_HEALTHCHECK");
     }
 }
