@@ -179,12 +179,7 @@ fn main() -> ExitCode {
     if is_slurm && let Some(code) = meros_cli_slurm::run_in_job(&words[1..]) {
         return code;
     }
-    // Tools call these for each job, and building all commands takes longer than a submission.
-    let meros = match is_slurm && words.get(1).is_some_and(|it| is_slurm_command(it)) {
-        true => grammar::only_slurm(Globals::augment_args(Command::new("meros"))),
-        false => command(),
-    };
-    let (meros, words) = grammar::spell_out(meros, words);
+    let (meros, words) = grammar::spell_out(command_for(&words), words);
     if let Err(failure) = grammar::require_noun(&meros, &words) {
         return fail(EXIT_USAGE, failure);
     }
@@ -326,9 +321,26 @@ fn is_slurm_command(word: &OsStr) -> bool {
 
 /// All commands: those of this binary, and those for a running cluster.
 fn command() -> Command {
+    with_master_verbs(grammar::assemble(Cli::command()))
+}
+
+/// As much of [`command`] as these words need.
+fn command_for(words: &[OsString]) -> Command {
+    let bare = Command::new("meros").version(MEROS_VERSION).propagate_version(true);
+    let bare = Globals::augment_args(bare);
+    let name = grammar::first_command(&bare, words);
+    if grammar::has_all_of(&name) {
+        grammar::assemble_one(bare, &name)
+    } else if Verb::has_subcommand(&name) {
+        with_master_verbs(grammar::assemble_one(Cli::command(), &name))
+    } else {
+        command()
+    }
+}
+
+fn with_master_verbs(root: Command) -> Command {
     let own = MasterVerb::augment_subcommands(Command::new("master"));
-    grammar::assemble(Cli::command())
-        .mut_subcommand("master", |master| master.subcommands(own.get_subcommands().cloned()))
+    root.mut_subcommand("master", |master| master.subcommands(own.get_subcommands().cloned()))
 }
 
 /// Runs a command for a running cluster.

@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use clap::{ArgMatches, Args as _, Command};
 
 use crate::access::FrameworkLine;
-use crate::{AgentLine, Globals, MasterLine, mesos_flags, setup};
+use crate::{AgentLine, Globals, MasterLine, mesos_flags, serve, setup};
 
 /// A line that starts a role or another verb of this binary.
 pub(crate) struct OwnLine {
@@ -46,6 +46,7 @@ pub(crate) fn command(verb: &str) -> Option<Command> {
         "gateway" => meros_gateway::Flags::augment_args(Command::new("gateway")),
         "init" => setup::Init::augment_args(Command::new("init")),
         "join" => setup::Join::augment_args(Command::new("join")),
+        "serve" => serve::Flags::augment_args(Command::new("serve")),
         _ => return None,
     })
 }
@@ -70,6 +71,7 @@ mod tests {
             "marathon --master a",
             "batch --master a",
             "gateway --master a",
+            "serve",
             "init --foreground --agent-flag port=1",
         ] {
             let alone = Cli::from_arg_matches(&parse(&words(line)).expect(line).matches);

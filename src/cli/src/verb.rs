@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use clap::{ArgMatches, FromArgMatches, Subcommand};
+use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
 use meros_cli_apps::{app, marathon};
 use meros_cli_images::{build, image};
 use meros_cli_objects::gateway::{self, acme, certificate, domain, route};
@@ -22,8 +22,31 @@ use crate::commands::{
 };
 use crate::grammar::namespace::{FOR_WORKLOADS, is_taken_by};
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+/// Declares [`Verb`], and a way to the grammar of a single noun, which clap's derivation lacks.
+macro_rules! nouns {
+    ($($(#[$attribute:meta])* $noun:ident($flags:ty),)*) => {
+        #[derive(Debug, Subcommand)]
+        pub(crate) enum Verb {
+            $($(#[$attribute])* $noun($flags),)*
+        }
+
+        /// Adds the noun of that name to `root`, if there is one.
+        pub(crate) fn add_noun(root: Command, name: &str) -> Command {
+            $({
+                #[derive(Subcommand)]
+                enum Alone {
+                    $(#[$attribute])* $noun($flags),
+                }
+                if Alone::has_subcommand(name) {
+                    return Alone::augment_subcommands(root);
+                }
+            })*
+            root
+        }
+    };
+}
+
+nouns! {
     /// Build and run a folder with a Compose file or a Dockerfile, and print its addresses
     #[command(after_long_help = "\
 Examples:

@@ -14,7 +14,7 @@ use std::ffi::OsString;
 use clap::{ArgMatches, Command, Subcommand};
 use meros_cli_shared::failure::Failure;
 
-use crate::verb::Verb;
+use crate::verb::{Verb, add_noun};
 
 /// The nouns with their other names. Without a verb they list.
 const NOUNS: &[(&str, &[&str])] = &[
@@ -73,8 +73,32 @@ const SHORTCUTS: &[(&str, [&str; 2])] = &[
 ];
 
 /// Adds the commands of this crate to `root`, which has the roles. Verbs of a role's noun go below the role.
-pub fn assemble(mut root: Command) -> Command {
-    for noun in Verb::augment_subcommands(Command::new("meros")).get_subcommands() {
+pub fn assemble(root: Command) -> Command {
+    help::in_groups(add_nouns(root, &Verb::augment_subcommands(Command::new("meros"))))
+}
+
+/// Adds only the noun of that name, if this crate has it. Building all takes longer than most commands run.
+pub fn assemble_one(root: Command, noun: &str) -> Command {
+    add_nouns(root, &add_noun(Command::new("meros"), noun))
+}
+
+/// The name of the command that the words begin with, whichever way they spell it. `root` has the global options.
+pub fn first_command(root: &Command, words: &[OsString]) -> String {
+    let mut words = words.to_vec();
+    namespace::move_behind_noun(root, &mut words);
+    let typed = word(&words, skip_options(&words, 0, &[root]));
+    let of_shortcut = SHORTCUTS.iter().find(|(short, _)| *short == typed).map(|it| it.1[0]);
+    let of_alias = NOUNS.iter().find(|(_, others)| others.contains(&typed)).map(|it| it.0);
+    of_shortcut.or(of_alias).unwrap_or(typed).to_owned()
+}
+
+/// Whether this crate has the whole command of that name, which it doesn't of a role.
+pub fn has_all_of(noun: &str) -> bool {
+    Verb::has_subcommand(noun) && !ROLES.contains(&noun)
+}
+
+fn add_nouns(mut root: Command, nouns: &Command) -> Command {
+    for noun in nouns.get_subcommands() {
         root = match root.find_subcommand(noun.get_name()) {
             Some(_) => root.mut_subcommand(noun.get_name(), |role| {
                 role.subcommands(noun.get_subcommands().cloned())
@@ -84,16 +108,10 @@ pub fn assemble(mut root: Command) -> Command {
             None => root.subcommand(noun.clone()),
         };
     }
-    help::in_groups(root.mut_subcommands(|noun| {
+    root.mut_subcommands(|noun| {
         let others = other_names(noun.get_name()).unwrap_or_default();
         namespace::add_to_noun(with_verb_aliases(noun.aliases(others)))
-    }))
-}
-
-/// Adds `meros slurm` alone to `root`.
-pub fn only_slurm(root: Command) -> Command {
-    let slurm = <meros_cli_slurm::Flags as clap::Args>::augment_args(Command::new("slurm"));
-    root.subcommand(namespace::add_to_noun(slurm))
+    })
 }
 
 /// Returns the words after the program's name as `root` can parse them, and `root` without the flags of a role that

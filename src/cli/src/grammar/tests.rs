@@ -2,15 +2,25 @@ use clap::Arg;
 
 use super::*;
 
-fn root() -> Command {
+fn roles() -> Command {
     let role = |name| Command::new(name).arg(Arg::new("port").long("port").required(true));
     let context = Arg::new("context").long("context").global(true);
-    assemble(Command::new("meros").arg(context).subcommands(ROLES.map(role)))
+    Command::new("meros").arg(context).subcommands(ROLES.map(role))
 }
 
-/// The names of the subcommands that a line runs.
+/// The names of the subcommands that a line runs. The grammar of its noun alone must give the same answer.
 fn parsed(line: &str) -> Result<String, String> {
-    let (root, words) = spell_out(root(), line.split(' ').map(OsString::from).collect());
+    let words = Vec::from_iter(line.split(' ').map(OsString::from));
+    let answer = parsed_by(assemble(roles()), words.clone());
+    let noun = first_command(&roles(), &words);
+    if Verb::has_subcommand(&noun) {
+        assert_eq!(parsed_by(assemble_one(roles(), &noun), words), answer, "{line}");
+    }
+    answer
+}
+
+fn parsed_by(root: Command, words: Vec<OsString>) -> Result<String, String> {
+    let (root, words) = spell_out(root, words);
     require_noun(&root, &words).map_err(|failure| failure.to_string())?;
     let matches = root.no_binary_name(true).try_get_matches_from(words);
     let matches = matches.map_err(|error| error.to_string())?;
@@ -74,7 +84,7 @@ fn a_mistake_starts_no_role_and_lists_nothing() {
 
 #[test]
 fn every_noun_lists_and_no_names_collide() {
-    let root = with_shortcuts(root());
+    let root = with_shortcuts(assemble(roles()));
     for noun in NOUNS.iter().filter_map(|(name, _)| root.find_subcommand(name)) {
         assert!(noun.find_subcommand("ls").is_some(), "{noun}");
     }
