@@ -5,6 +5,7 @@
 use super::{is_at_rest, run, start_all};
 use crate::invariants::jobs::find_difference;
 use crate::processes::jobs::JobsProcess;
+use crate::seeds;
 use crate::seeds::WITH_JOBS;
 use crate::world::{RunOptions, World};
 
@@ -26,7 +27,8 @@ fn a_crash_before_any_commit_or_call_starts_each_task_once() {
     run(&mut undisturbed, 55);
     let points = jobs(&mut undisturbed).crash_points;
     assert!(points > 50, "{points}");
-    for point in 1..=points {
+    // As many as there are seeds, evenly spread. The run with many seeds has them all.
+    for point in (1..=points).step_by((points as usize).div_ceil(seeds::chosen().count())) {
         let mut world = cluster();
         jobs(&mut world).crash_at = Some(point);
         run(&mut world, 420);
