@@ -584,7 +584,7 @@ QueueItem:
       items:
         type: object
         properties:
-          reason: {enum: [volume, namedVolume, full, outdated, backoff, affinity, unsupported, secret, openPort, space]}
+          reason: {enum: [volume, namedVolume, full, outdated, backoff, affinity, unsupported, secret, openPort, database, space]}
           everywhere: {type: boolean, description: No agent can run its tasks}
           message: {type: string}
           agentId: {type: string}

@@ -49,6 +49,7 @@ pub mod docker_values;
 pub mod image_check;
 pub mod image_name;
 pub mod labels;
+pub mod mount_table;
 mod operation_uuid;
 pub use operation_uuid::operation_uuid;
 pub mod placeholders;

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId, IdError, OperationId, TaskId};
-use meros_proto::labels::{APP, ENDING, FILES, KILL_DELAY, KILL_DELAY_MAX, OWNER, WORKSPACE};
+use meros_proto::labels::{
+    APP, ENDING, FILES, KILL_DELAY, KILL_DELAY_MAX, LOCAL_PATH, OWNER, WORKSPACE,
+};
 use meros_proto::link;
 use meros_proto::resources::{
     Conversion, EncodedError, ReservationFormat, ResourceError, Resources,
@@ -127,7 +129,8 @@ impl TaskSpec {
                     || has_volumes(info.container.as_deref())
                     || has_plugins
                     || has_gpus
-                    || has_files),
+                    || has_files
+                    || label(&info, LOCAL_PATH).is_some()),
             executor: executor.map(Arc::new),
             needs,
             problem,

@@ -10,6 +10,7 @@
 mod gpus;
 mod hook;
 mod inputs;
+mod local_paths;
 mod merged_volume;
 mod plugins;
 mod preparer;
@@ -21,6 +22,7 @@ mod volumes;
 pub(crate) use gpus::GpuGrants;
 pub(crate) use hook::{Hook, Job};
 pub(crate) use inputs::{Inputs, workspace_of};
+pub(crate) use local_paths::LocalPaths;
 pub(crate) use plugins::TaskPlugins;
 pub(crate) use preparer::{Preparations, Preparer};
 pub(crate) use sent_files::FileCopies;

@@ -28,7 +28,7 @@ use crate::dispatch::{Driver, start_runtimes};
 use crate::error::RunError;
 use crate::executor::settings::LaunchSettings;
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
-use crate::prepare::{FileCopies, GpuGrants, Hook, Inputs, TaskPlugins};
+use crate::prepare::{FileCopies, GpuGrants, Hook, Inputs, LocalPaths, TaskPlugins};
 use crate::usage::{self, Meter, Sampled, Source};
 
 pub(super) struct Features {
@@ -98,6 +98,7 @@ impl Features {
         let folder = Folder::choose(config.secrets_dir.as_deref(), self.containerizer.instance());
         vec![
             Box::new(Secrets::new(folder, client, self.places(), config.containers.userns_remap)),
+            Box::new(LocalPaths),
             Box::new(Arc::clone(&self.volumes)),
             Box::new(GpuGrants::new(config.gpus.clone(), self.host.work_dir.join(work_dir::GPUS))),
             Box::new(self.steps.clone()),

@@ -295,9 +295,5 @@ fn requirements(app: &RunSpec) -> Vec<String> {
         let how = if rule.is_anti { "away from" } else { "near" };
         format!("a place {how} {} (by {})", rule.app, rule.field.as_deref().unwrap_or("agent"))
     });
-    let database = "a host on which no other instance has its database's path";
-    constraints
-        .chain(affinities)
-        .chain(app.has_host_database().then(|| database.to_owned()))
-        .collect()
+    constraints.chain(affinities).collect()
 }

@@ -7,32 +7,10 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use meros_proto::mount_table::FileSystem;
 use tokio::fs;
 
 use crate::{Repository, Restic};
-
-/// The types of file systems whose data is on other hosts.
-const REMOTE_TYPES: [&str; 19] = [
-    "nfs",
-    "nfs4",
-    "cifs",
-    "smb3",
-    "ceph",
-    "lustre",
-    "gpfs",
-    "beegfs",
-    "afs",
-    "gfs2",
-    "ocfs2",
-    "9p",
-    "virtiofs",
-    "fuse.ceph-fuse",
-    "fuse.glusterfs",
-    "fuse.juicefs",
-    "fuse.s3fs",
-    "fuse.gcsfuse",
-    "fuse.sshfs",
-];
 
 impl Restic {
     /// Why the repository would be lost with this host, with the remedy.
@@ -64,16 +42,8 @@ async fn device_of(path: &Path) -> Option<u64> {
 
 /// Whether another host serves the file system with this device number.
 fn is_remote(mountinfo: &str, device: u64, is_own: impl Fn(IpAddr) -> bool) -> bool {
-    let major = (device >> 8) & 0xFFF | (device >> 32) & 0xFFFF_F000;
-    let minor = device & 0xFF | (device >> 12) & 0xFFFF_FF00;
-    let number = format!("{major}:{minor}");
-    let mount = mountinfo.lines().find(|line| line.split(' ').nth(2) == Some(&number));
-    let Some((_, description)) = mount.and_then(|line| line.split_once(" - ")) else {
-        return false;
-    };
-    let mut words = description.split([' ', ',']);
-    words.next().is_some_and(|kind| REMOTE_TYPES.contains(&kind))
-        && !words.filter_map(|option| option.strip_prefix("addr=")?.parse().ok()).any(is_own)
+    FileSystem::of_device(mountinfo, device)
+        .is_some_and(|found| found.is_remote() && !found.server().is_some_and(is_own))
 }
 
 /// A name that can't be resolved here is one that a proxy resolves.

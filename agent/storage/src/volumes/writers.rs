@@ -87,9 +87,11 @@ pub(super) fn writer_of(spec: &LaunchSpec, path: &str) -> Writer {
     });
     let image = image.map(Writer::repository_of).unwrap_or_default();
     let app = spec.labels.iter().find(|label| label.key() == APP);
+    let arguments = spec.command.arguments.iter().map(String::as_str);
+    let command = Vec::from_iter([spec.command.value()].into_iter().chain(arguments));
     Writer {
         app: app.map(|label| label.value().to_owned()).unwrap_or_default(),
-        expects: expected_database(&image, path, &spec.env).map(str::to_owned),
+        expects: expected_database(&image, path, &spec.env, &command).map(str::to_owned),
         image,
         ..unknown_writer(&spec.container, path)
     }

@@ -43,6 +43,34 @@ fn may_hold_data(host_path: &str) -> bool {
         && !OF_SYSTEM.iter().any(|top| path.starts_with(top))
 }
 
+/// What an option of `docker run` mounts. Without a source, a volume is like one of the image, and hides nothing.
+struct OptionMount {
+    target: String,
+    writable_host_path: Option<String>,
+}
+
+impl OptionMount {
+    fn parse(Parameter { key, value }: &Parameter) -> Option<Self> {
+        let (target, writable_host_path) = match key.as_str() {
+            "tmpfs" => (value.split(':').next()?.to_owned(), None),
+            "volume" => {
+                let volume = Volume::parse(value).ok().filter(|it| it.source.is_some())?;
+                let host_path = volume.host_path().filter(|_| !volume.is_read_only());
+                (volume.target.to_owned(), host_path.map(str::to_owned))
+            }
+            "mount" => {
+                let mount = Mount::parse(value).ok();
+                let mount =
+                    mount.filter(|it| it.kind != MountKind::Volume || it.source.is_some())?;
+                let is_writable = mount.kind == MountKind::Bind && mount.read_only != Some(true);
+                (mount.target, mount.source.filter(|_| is_writable))
+            }
+            _ => return None,
+        };
+        Some(Self { target, writable_host_path })
+    }
+}
+
 /// A host path that a container has writable.
 struct HostMount {
     source: PathBuf,
@@ -54,22 +82,6 @@ impl HostMount {
     fn new(source: &str, target: &str) -> Option<Self> {
         (source.starts_with('/') && !is_scratch(target))
             .then(|| Self { source: source.into(), target: target.to_owned() })
-    }
-
-    /// The one that an option of `docker run` asks for.
-    fn of_option(Parameter { key, value }: &Parameter) -> Option<Self> {
-        match key.as_str() {
-            "volume" => {
-                let volume = Volume::parse(value).ok().filter(|volume| !volume.is_read_only())?;
-                Self::new(volume.host_path()?, volume.target)
-            }
-            "mount" => {
-                let mount = Mount::parse(value).ok()?;
-                let is_writable = mount.kind == MountKind::Bind && mount.read_only != Some(true);
-                Self::new(&mount.source.filter(|_| is_writable)?, &mount.target)
-            }
-            _ => None,
-        }
     }
 }
 
@@ -107,26 +119,32 @@ impl RunSpec {
         let of_pod = mounts
             .filter(|mount| !mount.read_only)
             .filter_map(|mount| HostMount::new(mount.host.as_deref()?, &mount.path));
-        let parameters = self.docker().into_iter().flat_map(|docker| &docker.parameters);
-        of_app.chain(of_pod).chain(parameters.filter_map(HostMount::of_option))
+        let of_options = self
+            .option_mounts()
+            .filter_map(|it| HostMount::new(&it.writable_host_path?, &it.target));
+        of_app.chain(of_pod).chain(of_options)
     }
 
-    fn host_databases(&self) -> impl Iterator<Item = HostMount> {
-        self.host_mounts().filter(|mount| self.has_database_at(&mount.target))
+    fn option_mounts(&self) -> impl Iterator<Item = OptionMount> {
+        self.docker()
+            .into_iter()
+            .flat_map(|docker| &docker.parameters)
+            .filter_map(OptionMount::parse)
+    }
+
+    /// The host paths in which it is expected to keep a database.
+    pub(crate) fn host_databases(&self) -> impl Iterator<Item = PathBuf> {
+        self.host_mounts().filter(|mount| self.has_database_at(&mount.target)).map(|it| it.source)
     }
 
     /// Whether it keeps a database in a host path, so that a second instance on that host would damage it.
-    pub fn has_host_database(&self) -> bool {
+    pub(crate) fn has_host_database(&self) -> bool {
         !self.is_stateless() && self.host_databases().next().is_some()
     }
 
-    /// Whether `other` runs the same image, with a database in the same host path.
-    pub(crate) fn shares_host_database_with(&self, other: &Self) -> bool {
-        let has_its_path =
-            |theirs: HostMount| self.host_databases().any(|own| own.source == theirs.source);
-        let has_its_image = |theirs| self.tasks().any(|own| own.repository() == theirs);
-        other.host_databases().any(has_its_path)
-            && other.tasks().map(Self::repository).any(has_its_image)
+    /// Whether one of its images is one of `other`, whatever the tag.
+    pub(crate) fn shares_image_with(&self, other: &Self) -> bool {
+        other.tasks().any(|theirs| self.tasks().any(|own| own.repository() == theirs.repository()))
     }
 
     /// Its constraints, and the one that such a database needs.
@@ -160,27 +178,17 @@ impl RunSpec {
 
     /// The same, also by an option of `docker run`, such as that for a tmpfs.
     pub(crate) fn hides(&self, path: &str) -> bool {
-        let parameters = self.docker().into_iter().flat_map(|docker| &docker.parameters);
-        let mut targets = parameters.filter_map(|Parameter { key, value }| match key.as_str() {
-            "tmpfs" => value.split(':').next().map(str::to_owned),
-            "volume" => Volume::parse(value)
-                .ok()
-                .filter(|it| it.source.is_some())
-                .map(|it| it.target.to_owned()),
-            "mount" => {
-                let mount = Mount::parse(value).ok()?;
-                (mount.kind != MountKind::Volume || mount.source.is_some()).then_some(mount.target)
-            }
-            _ => None,
-        });
-        self.mounts_over(path) || targets.any(|target| Path::new(path).starts_with(target))
+        self.mounts_over(path)
+            || self.option_mounts().any(|it| Path::new(path).starts_with(it.target))
     }
 
     /// Whether one of its containers is expected to have a database at `path`.
     pub(crate) fn has_database_at(&self, path: &str) -> bool {
         self.tasks().any(|task| {
             let repository = task.repository().unwrap_or_default();
-            expected_database(&repository, path, &Vec::from_iter(task.env.clone())).is_some()
+            let variables = Vec::from_iter(task.env.clone());
+            let command = Vec::from_iter(task.cmd.iter().chain(&task.args).map(String::as_str));
+            expected_database(&repository, path, &variables, &command).is_some()
         })
     }
 

@@ -5,7 +5,7 @@ pub(super) mod state;
 use meros_proto::ids::AgentId;
 
 use super::Draft;
-use super::empty_starts::database_left_by_rollback;
+use super::empty_starts::{database_left_by_rollback, moved_database};
 use crate::apps::RunSpec;
 use crate::output::{ChangeError, Violation};
 use crate::secrets::versions;
@@ -32,6 +32,7 @@ impl Marathon {
                 ("/instances", self.second_writer(root, old, new)),
                 ("/", old.and_then(|old| self.other_volume_in_update(old, new))),
                 ("/", old.and_then(|old| self.renamed_database(old, new))),
+                ("/", old.and_then(|old| moved_database(self, old, new))),
                 ("/", old.map_or_else(|| renumbered_volume(self, new), |_| None)),
                 ("/constraints", old.and_then(|old| self.excluded_home(old, new))),
             ];

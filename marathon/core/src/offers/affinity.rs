@@ -13,6 +13,7 @@ use crate::groups::Root;
 use crate::instances::registry::Registry;
 use crate::instances::{Goal, Instance};
 use crate::path_id::PathId;
+use crate::volumes::host_databases::twins;
 
 /// A rule, with the app whose instances it refers to.
 pub(super) type Relation = (PathId, Affinity);
@@ -65,10 +66,8 @@ impl Relations {
 }
 
 /// Keeps a database away from the apps that have one in the same host path, as after a rename.
-pub(super) fn database_relations(spec: &RunSpec, root: &Root) -> impl Iterator<Item = Relation> {
-    let all = spec.has_host_database().then(|| root.apps.values()).into_iter().flatten();
-    let twins = all.filter(|other| other.id != spec.id && spec.shares_host_database_with(other));
-    twins.map(|twin| {
+fn database_relations<'a>(spec: &'a RunSpec, root: &'a Root) -> impl Iterator<Item = Relation> {
+    twins(spec, root).map(|twin| {
         let (app, field) = (twin.id.to_string(), Some("hostname".to_owned()));
         (twin.id.clone(), Affinity { app, field, is_anti: true, is_required: true })
     })

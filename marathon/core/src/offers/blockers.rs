@@ -14,7 +14,7 @@ use crate::apps::RunSpec;
 use crate::path_id::PathId;
 use crate::routes::closed_ports::way_around;
 use crate::state::Marathon;
-use crate::volumes::state;
+use crate::volumes::{host_databases, state};
 
 /// The number of blockers that are shown for an app.
 const BLOCKERS_MAX: usize = 100;
@@ -40,6 +40,8 @@ pub enum Blocker {
         /// `None`: no agent will do.
         home: Option<VolumeHome>,
     },
+    /// A host has a database in the same host path already, as this says.
+    Database(String),
     /// An agent has no room for the instance of a global app.
     Full(Agent),
     /// An agent keeps an old instance of a global app, because it has no room for the new one.
@@ -74,7 +76,7 @@ impl Blocker {
                 let agent = named(&agent) + state.map_or("", AgentState::aside);
                 Reason::DataOnAgent { agent, wipe_path }
             }
-            Self::NamedVolume { why, .. } => Reason::Volume { why },
+            Self::NamedVolume { why, .. } | Self::Database(why) => Reason::Volume { why },
             Self::Full(agent) => Reason::AgentFull { agent: named(&agent) },
             Self::Outdated(agent) => Reason::AgentOutdated { agent: named(&agent) },
             Self::Backoff(agent, _) => Reason::AgentDelayed { agent: named(&agent) },
@@ -149,6 +151,9 @@ impl Marathon {
         let lacks_space =
             self.footprints.waiting.contains_key(&spec.id) || self.vacancies.lacks_space(&spec.id);
         let open_port = self.waiting_specs(&spec.id).find_map(|it| way_around(self, it));
+        // An instance that has a host waits only for that one.
+        let needs_host = self.instances.of(&spec.id).any(|it| it.is_scheduled() && !it.has_state());
+        let databases = needs_host.then(|| host_databases::excluded_hosts(self, spec));
         secret
             .chain(open_port.map(Blocker::OpenPort))
             .chain(lacks_space.then_some(Blocker::Space))
@@ -156,6 +161,7 @@ impl Marathon {
             .chain(absent)
             .chain(volumes)
             .chain(self.volume_blockers(now, &spec.id))
+            .chain(databases.into_iter().flatten().map(Blocker::Database))
             .chain(vacancies)
             .take(BLOCKERS_MAX)
             .collect()

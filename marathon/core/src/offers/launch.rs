@@ -20,6 +20,7 @@ use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
 use crate::tasks;
 use crate::timers::Timer;
+use crate::volumes::host_databases;
 
 pub(crate) struct OpenOffer {
     pub(crate) offer: Arc<Offer>,
@@ -167,15 +168,19 @@ impl Marathon {
                 &self.config.framework_name,
             ),
         };
+        let add_labels = |info: &mut v1::TaskInfo| {
+            instance.label_image_volumes(info);
+            host_databases::label(self, &instance, &expanded, info);
+        };
         if spec.pod.is_some() {
             let mut operation =
                 tasks::pod::launch_group(&launch, (id, *incarnation), self.framework());
             let group = operation.launch_group.iter_mut().flat_map(|it| &mut it.task_group);
-            group.flat_map(|it| &mut it.tasks).for_each(|it| instance.label_image_volumes(it));
+            group.flat_map(|it| &mut it.tasks).for_each(add_labels);
             open.operations.push(operation);
         } else {
             let mut info = tasks::task_info(&launch);
-            instance.label_image_volumes(&mut info);
+            add_labels(&mut info);
             open.launches.push(info);
         }
         drop(expanded);

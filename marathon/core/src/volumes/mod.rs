@@ -10,10 +10,11 @@
 //! because a restored backup may just have forgotten them. An [`Adoption`] takes them back.
 //!
 //! The volumes of the cluster belong to no instance, and Marathon never destroys one: see `named`,
-//! `remembered` and `writers`. For data in an image's `VOLUME` or in a host path, see `state`.
+//! `remembered` and `writers`. For data in an image's `VOLUME` or in a host path, see `state` and `host_databases`.
 
 mod adoption;
 mod disks;
+pub(crate) mod host_databases;
 mod keep_orders;
 mod named;
 mod of_images;

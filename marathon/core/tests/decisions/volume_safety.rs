@@ -284,15 +284,17 @@ fn each_change_that_hides_data_from_its_app_is_warned_of_or_refused() {
     let moved = EmptyStart::MovedDatabase { app: id("/db"), volume: "data".into() };
     let renamed = EmptyStart::NewVolume { app: id("/db"), from: "data".into(), to: "new".into() };
     let (first, redis) = (mounting("data", "/data"), Some("Redis"));
-    let env = [("PGDATA".into(), "/data/below".into())].into();
     for (database, next, warnings) in [
         (redis, changed(mounting("data", "/data/"), 1), Some(vec![])),
         (redis, mounting("new", "/data"), None),
         (redis, mounting("new", "/other"), None),
         (redis, mounting("existing", "/data"), Some(vec![left.clone()])),
         (redis, with_volumes("/db", 1, &[]), Some(vec![left])),
-        (redis, mounting("data", "/other"), Some(vec![moved.clone()])),
-        (redis, RunSpec { env, ..first.clone() }, Some(vec![moved])),
+        (
+            redis,
+            RunSpec { cmd: Some("other".into()), ..mounting("data", "/other") },
+            Some(vec![moved]),
+        ),
         (None, mounting("new", "/data"), Some(vec![renamed])),
         (None, mounting("existing", "/data"), Some(vec![])),
         (None, mounting("data", "/other"), Some(vec![])),
@@ -310,12 +312,45 @@ fn each_change_that_hides_data_from_its_app_is_warned_of_or_refused() {
 }
 
 #[test]
+fn the_same_program_keeps_the_place_of_its_database_in_the_volume() {
+    const USUAL: &str = "/var/lib/postgresql/data";
+    let database = |(path, directory): (&str, Option<&str>)| RunSpec {
+        env: directory.map(|it| ("PGDATA".into(), it.into())).into_iter().collect(),
+        ..mounting("data", path)
+    };
+    for (old, new, is_refused) in [
+        ((USUAL, None), ("/var/lib/postgresql", None), true),
+        ((USUAL, None), ("/data", None), true),
+        ((USUAL, None), (USUAL, Some("/var/lib/postgresql/data/pgdata")), true),
+        (("/pg", Some("/pg/data")), ("/pg", None), true),
+        (("/pg", Some("/pg/data")), ("/srv", Some("/pg/data")), true),
+        ((USUAL, None), (USUAL, Some("/var/lib/postgresql/data/")), false),
+        ((USUAL, None), ("/pg", Some("/pg")), false),
+        (("/pg", Some("/pg/data")), ("/srv", Some("/srv/data")), false),
+        (("/mistake", None), (USUAL, None), false),
+    ] {
+        let mut world = World::with_feed(1, 2);
+        put_volume(&mut world, DATA, json!({"database": "PostgreSQL"}));
+        world.deploy(&[database(old)]);
+        let result = world.put(database(new));
+        assert_eq!(result.is_err(), is_refused, "{old:?} {new:?}: {result:?}");
+        assert!(!is_refused || refusal(result).contains("would look for its database in"));
+    }
+}
+
+#[test]
 fn no_rollback_leaves_a_database_without_a_volume() {
-    for (database, is_refused) in [(Some("Redis"), true), (None, false)] {
+    for (database, earlier, is_refused) in [
+        (Some("Redis"), with_volumes("/db", 1, &[]), true),
+        (Some("Redis"), mounting("existing", "/logs"), true),
+        (Some("Redis"), mounting("existing", "/data"), false),
+        (None, with_volumes("/db", 1, &[]), false),
+    ] {
         let mut world = World::with_feed(1, 2);
         put_volume(&mut world, DATA, json!({"database": database}));
+        put_volume(&mut world, ("default", "existing"), json!({}));
         world.deploy(&[mounting("data", "/data")]);
-        let earlier = PutApp { spec: with_volumes("/db", 1, &[]).into(), expect: Expect::Any };
+        let earlier = PutApp { spec: earlier.into(), expect: Expect::Any };
         let result = world.change(RootChange::RestoreApp(earlier), false);
         assert_eq!(
             format!("{result:?}").contains("lacks the volume data"),

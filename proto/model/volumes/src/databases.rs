@@ -14,6 +14,21 @@ struct Signs {
     images: &'static [(&'static str, &'static str)],
     /// The variable that names its data directory.
     variable: Option<&'static str>,
+    /// The names of its server and its images, and the option of that server that names its data directory.
+    option: (&'static [&'static str], &'static str),
+}
+
+impl Signs {
+    /// The data directory that a container's command line names. Its parts may be a shell's script.
+    fn directory_in<'a>(&self, image: &str, command: &[&'a str]) -> Option<&'a str> {
+        let (programs, option) = self.option;
+        let words =
+            command.iter().flat_map(|part| part.split([' ', '\t', '\n', '=', '"', '\'', ';']));
+        let words = words.filter(|word| !word.is_empty());
+        let mut names = words.clone().filter_map(|word| word.rsplit('/').next()).chain([image]);
+        let is_run = names.any(|name| programs.contains(&name));
+        words.skip_while(|word| *word != option).nth(1).filter(|_| is_run)
+    }
 }
 
 /// MariaDB comes before MySQL, whose files it has too.
@@ -24,6 +39,7 @@ const ALL: [Signs; 6] = [
         directories: &["/var/lib/postgresql", "/var/lib/postgresql/data", "/bitnami/postgresql"],
         images: &[],
         variable: Some("PGDATA"),
+        option: (&["postgres", "pg_ctl"], "-D"),
     },
     Signs {
         name: "MariaDB",
@@ -31,6 +47,7 @@ const ALL: [Signs; 6] = [
         directories: &["/bitnami/mariadb"],
         images: &[("mariadb", "/var/lib/mysql")],
         variable: None,
+        option: (&["mariadb", "mariadbd"], "--datadir"),
     },
     Signs {
         name: "MySQL",
@@ -38,6 +55,7 @@ const ALL: [Signs; 6] = [
         directories: &["/var/lib/mysql", "/bitnami/mysql", "/bitnami/mysql/data"],
         images: &[],
         variable: None,
+        option: (&["mysql", "mysqld"], "--datadir"),
     },
     Signs {
         name: "MongoDB",
@@ -45,6 +63,7 @@ const ALL: [Signs; 6] = [
         directories: &["/var/lib/mongodb", "/bitnami/mongodb"],
         images: &[("mongo", "/data/db")],
         variable: None,
+        option: (&["mongo", "mongod"], "--dbpath"),
     },
     Signs {
         name: "Redis",
@@ -52,6 +71,7 @@ const ALL: [Signs; 6] = [
         directories: &["/var/lib/redis", "/bitnami/redis/data"],
         images: &[("redis", "/data"), ("valkey", "/data")],
         variable: None,
+        option: (&["redis", "redis-server", "valkey", "valkey-server"], "--dir"),
     },
     Signs {
         name: "etcd",
@@ -59,6 +79,7 @@ const ALL: [Signs; 6] = [
         directories: &["/var/lib/etcd", "/etcd-data", "/bitnami/etcd"],
         images: &[],
         variable: Some("ETCD_DATA_DIR"),
+        option: (&["etcd"], "--data-dir"),
     },
 ];
 
@@ -72,6 +93,7 @@ pub fn expected_database(
     repository: &str,
     path: &str,
     variables: &[(String, String)],
+    command: &[&str],
 ) -> Option<&'static str> {
     let (image, path) = (repository.rsplit('/').next().unwrap_or_default(), Path::new(path));
     let fits = |signs: &&Signs| {
@@ -79,6 +101,7 @@ pub fn expected_database(
         signs.directories.iter().any(|directory| path == Path::new(directory))
             || signs.images.iter().any(|&(name, data)| name == image && path == Path::new(data))
             || named.any(|(_, directory)| Path::new(directory).starts_with(path))
+            || signs.directory_in(image, command).is_some_and(|it| Path::new(it).starts_with(path))
     };
     ALL.iter().find(fits).map(|signs| signs.name)
 }
@@ -102,7 +125,27 @@ mod tests {
             ("docker.io/library/redis", "/data", Some("Redis")),
             ("docker.io/library/busybox", "/data", None),
         ] {
-            assert_eq!(expected_database(repository, path, &variables), expected, "{path}");
+            assert_eq!(expected_database(repository, path, &variables, &[]), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_servers_command_line_names_its_data_directory() {
+        for (image, command, expected) in [
+            ("postgres", &["-D", "/srv/db"][..], Some("PostgreSQL")),
+            (
+                "own",
+                &["sh", "-c", "prepare; exec /usr/bin/postgres -D '/srv/db/main';"],
+                Some("PostgreSQL"),
+            ),
+            ("mariadb", &["--datadir=/srv/db"], Some("MariaDB")),
+            ("own", &["mongod --dbpath /srv/db"], Some("MongoDB")),
+            ("redis", &["--dir", "/srv/db/"], Some("Redis")),
+            ("own", &["etcd", "--data-dir=/srv/db"], Some("etcd")),
+            ("postgres", &["-D", "/srv/other", "/srv/db"], None),
+            ("own", &["uploads", "--dir", "/srv/db"], None),
+        ] {
+            assert_eq!(expected_database(image, "/srv/db", &[], command), expected, "{command:?}");
         }
     }
 }

@@ -40,7 +40,7 @@ impl Bind<'_> {
     }
 
     pub(super) fn database(&self) -> Option<&'static str> {
-        expected_database(self.image, self.target, &[]).filter(|_| !self.is_read_only)
+        expected_database(self.image, self.target, &[], &[]).filter(|_| !self.is_read_only)
     }
 }
 

@@ -428,9 +428,35 @@ fn no_two_databases_have_the_same_path_of_one_host() {
     }
     let both = std::iter::zip(case.world.counts("/first"), case.world.counts("/renamed"));
     assert_eq!(Vec::from_iter(both.map(|(first, renamed)| first + renamed)), [1, 1, 1]);
+    let blockers = Vec::from_iter(case.world.blockers("/renamed").iter().map(ToString::to_string));
+    assert!(
+        blockers.iter().any(|it| it.ends_with("/first has a database in /var/tmp/db")),
+        "{blockers:?}"
+    );
     send(&mut case.world, &put(database("/other", 3, "/srv/other")), false).unwrap();
     case.world.run_for(MINUTE);
     assert_eq!(case.world.counts("/other"), [1, 1, 1]);
+}
+
+#[test]
+fn a_database_asks_for_a_local_path_only_while_another_instance_has_that_path() {
+    let database = |name, instances, host| {
+        with_host_path(with_image(name, "postgres", instances), host, POSTGRES_DATA)
+    };
+    let mut case = Case::new(database("/first", 1, "/mnt/db"));
+    for (spec, expected) in [
+        (changed(database("/first", 1, "/mnt/db"), 1), &[][..]),
+        (database("/elsewhere", 1, "/mnt/other"), &[]),
+        (database("/renamed", 1, "/mnt/db"), &["/mnt/db"]),
+        (database("/elsewhere", 2, "/mnt/other"), &["/mnt/other"]),
+        (stateless(database("/cache", 2, "/mnt/cache")), &[]),
+    ] {
+        case.apply(put(spec));
+        let last = case.world.calls.iter().flat_map(Call::tasks).last().unwrap();
+        let labels = last.labels.as_ref().unwrap().labels.iter();
+        let paths = labels.filter(|it| it.key() == "MEROS_LOCAL_PATH").map(|it| it.value());
+        assert_eq!(Vec::from_iter(paths), expected, "{}", last.name());
+    }
 }
 
 #[test]
