@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import MEROS, SETUP, join_tokens, wait_for, wait_until_ready
@@ -26,6 +27,9 @@ class State(Hosts):
             ways = (self.by_app_run, self.by_apply, self.by_compose_up, self.by_deploy, self.by_the_api)
             with ThreadPoolExecutor(len(ways)) as pool:
                 list(pool.map(lambda way: way(), ways))
+            guards = (self.refuses_to_hide_data, self.refuses_a_way_around_a_login, self.refuses_a_second_writer)
+            with ThreadPoolExecutor(len(guards)) as pool:
+                list(pool.map(lambda guard: guard(), guards))
             self.drain_and_wipe("applied")
             self.remove("posted")
 
@@ -118,6 +122,44 @@ class State(Hosts):
             self.one.run(f"curl -skf -X {method} {headers} -d '{json.dumps(app)}' 'https://{self.one.address}:5050/v2/apps{path}'")
 
         self.keeps_a_key("posted", send)
+
+    def refuses_to_hide_data(self):
+        before = tasks(self.one, "applied") | tasks(self.one, "late")
+        self.assert_refused(self.one, "app update applied --mount type=tmpfs,target=/data", "would hide")
+        self.assert_refused(self.one, "app update applied --volume part:/data/part", "would hide")
+        self.assert_refused(self.one, "app rollback late", "its database would start empty")
+        self.assert_refused(self.one, "app update late --mount-rm /data --volume late:/other", "look for its database")
+        self.assertEqual(tasks(self.one, "applied") | tasks(self.one, "late"), before)
+
+    def refuses_a_way_around_a_login(self):
+        """The master sees no task of the app when it gets the route."""
+        self.one.run(f"printf ann:sesame | {MEROS} secret create readers")
+        meros(self.one, f"app run --name wiki --memory 64m --replicas 0 {QUICK} --publish 8000:80 nginx")
+        meros(self.one, "route create own --domain own.test --to wiki --passwords readers")
+        self.assert_refused(self.one, "app scale wiki=1 --timeout 5s", "the published port 8000")
+        self.assertEqual(self.one.run(f"curl -s -m 2 http://{self.two.address}:8000 || :"), "")
+
+    def refuses_a_second_writer(self):
+        """One folder is on all hosts through rclone, which stands for NFS."""
+        if not (rclone := os.environ.get("MEROS_TEST_RCLONE")):
+            print("\nskipped: needs MEROS_TEST_RCLONE")
+            return
+        export = self.lan.folder / "export"
+        export.mkdir()
+        for host in self.lan.hosts:
+            host.run("mkdir -p /var/lib/nas")
+            host.start("nas", f"{rclone} mount {export} /var/lib/nas --allow-other --file-perms 777 --umask 0")
+            eventually(host, "grep fuse.rclone /proc/mounts")
+        database = f"--memory 64m {QUICK} --volume /var/lib/nas/db:/data --entrypoint sleep redis 600"
+        meros(self.one, f"app run --name first {database}")
+        first = tasks(self.one, "first")
+        meros(self.one, f"app run --name renamed --detach {database}")
+        why = eventually(self.one, f"{MEROS} why renamed | grep -B9 -A9 'second writer of the database in /var/lib/nas/db'")
+        self.assertEqual((tasks(self.one, "first"), tasks(self.one, "renamed")), (first, {}), why)
+        meros(self.one, "app remove first --yes")
+        meros(self.one, "app restart renamed")
+        self.assertEqual(len(tasks(self.one, "renamed")), 1)
+        meros(self.one, "app remove renamed --yes")
 
     def drain_and_wipe(self, app):
         def drain():
