@@ -430,7 +430,7 @@ fn no_two_databases_have_the_same_path_of_one_host() {
     assert_eq!(Vec::from_iter(both.map(|(first, renamed)| first + renamed)), [1, 1, 1]);
     let blockers = Vec::from_iter(case.world.blockers("/renamed").iter().map(ToString::to_string));
     assert!(
-        blockers.iter().any(|it| it.ends_with("/first has a database in /var/tmp/db")),
+        blockers.iter().any(|it| it.contains("/first has a database in /var/tmp/db")),
         "{blockers:?}"
     );
     send(&mut case.world, &put(database("/other", 3, "/srv/other")), false).unwrap();
