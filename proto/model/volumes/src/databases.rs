@@ -39,7 +39,7 @@ const ALL: [Signs; 6] = [
         directories: &["/var/lib/postgresql", "/var/lib/postgresql/data", "/bitnami/postgresql"],
         images: &[],
         variable: Some("PGDATA"),
-        option: (&["postgres", "pg_ctl"], "-D"),
+        option: (&["postgres", "postgresql", "pg_ctl", "postgis", "pgvector", "timescaledb"], "-D"),
     },
     Signs {
         name: "MariaDB",
@@ -63,7 +63,7 @@ const ALL: [Signs; 6] = [
         directories: &["/var/lib/mongodb", "/bitnami/mongodb"],
         images: &[("mongo", "/data/db")],
         variable: None,
-        option: (&["mongo", "mongod"], "--dbpath"),
+        option: (&["mongo", "mongod", "mongodb"], "--dbpath"),
     },
     Signs {
         name: "Redis",
@@ -86,6 +86,28 @@ const ALL: [Signs; 6] = [
 /// The database whose data is in a directory. `has_file` says whether that has a relative path.
 pub fn database_with_files(has_file: impl Fn(&str) -> bool) -> Option<&'static str> {
     ALL.iter().find(|signs| signs.files.iter().any(|file| has_file(file))).map(|signs| signs.name)
+}
+
+/// Whether two image repositories are the same, or have the same database's server, as `postgres` and `bitnami/postgresql`.
+pub fn is_same_server(one: &str, other: &str) -> bool {
+    let server = |repository: &str| {
+        let image = repository.rsplit('/').next()?.trim_end_matches(|it: char| it.is_ascii_digit());
+        ALL.iter().position(|signs| signs.option.0.contains(&image))
+    };
+    one == other || server(one).is_some_and(|found| server(other) == Some(found))
+}
+
+/// The data directory that a container's command line gives to a database, or else one of its variables.
+pub fn named_data_directory<'a>(
+    repository: &str,
+    variables: &'a [(String, String)],
+    command: &[&'a str],
+) -> Option<&'a str> {
+    let image = repository.rsplit('/').next().unwrap_or_default();
+    let of_command = ALL.iter().find_map(|signs| signs.directory_in(image, command));
+    let is_known = |name: &str| ALL.iter().any(|signs| signs.variable == Some(name));
+    let of_variable = variables.iter().find(|(name, _)| is_known(name)).map(|it| it.1.as_str());
+    of_command.into_iter().chain(of_variable).find(|directory| directory.starts_with('/'))
 }
 
 /// The database that a container will keep in the volume at `path`, which may still be empty.
@@ -127,6 +149,21 @@ mod tests {
         ] {
             assert_eq!(expected_database(repository, path, &variables, &[]), expected, "{path}");
         }
+    }
+
+    #[test]
+    fn images_of_one_database_have_the_same_server_and_its_tools_have_not() {
+        for (other, expected) in [
+            ("mirror.test/postgres", true),
+            ("bitnami/postgresql", true),
+            ("postgis/postgis", true),
+            ("postgres18", true),
+            ("postgres-backup", false),
+            ("redis", false),
+        ] {
+            assert_eq!(is_same_server("postgres", other), expected, "{other}");
+        }
+        assert!(is_same_server("own", "own") && !is_same_server("own", "team/own"));
     }
 
     #[test]

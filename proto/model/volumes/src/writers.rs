@@ -113,11 +113,12 @@ impl Writer {
         }
     }
 
-    /// Whether `other` is another instance of the same app or image repository.
+    /// Whether `other` is another instance of the same app, image repository or database server.
     pub fn is_twin_of(&self, other: &Self) -> bool {
-        let is_same = |own: &str, other: &str| !own.is_empty() && own == other;
-        self.instance != other.instance
-            && (is_same(&self.app, &other.app) || is_same(&self.image, &other.image))
+        let has_same_app = !self.app.is_empty() && self.app == other.app;
+        let has_same_image =
+            !self.image.is_empty() && crate::is_same_server(&self.image, &other.image);
+        self.instance != other.instance && (has_same_app || has_same_image)
     }
 
     /// Only the path is known of a container that release 0.3.0 has started.
@@ -300,7 +301,7 @@ mod tests {
         let candidates = [
             writer("2", "/db", "other"),
             writer("2", "/renamed", "docker.io/library/postgres:18"),
-            writer("2", "/sidecar", "example.com/library/postgres"),
+            writer("2", "/sidecar", "example.com/library/pgbackrest"),
             writer("1", "/db", "postgres:17"),
         ];
         for (mode, found, admitted) in [

@@ -9,7 +9,10 @@ use serde::Deserialize;
 use crate::{Key, Kind, Object, Spec, Table};
 
 pub use meros_volumes::csi;
-pub use meros_volumes::{Mode, Writer, WriterReport, Writing, accept_command, expected_database};
+pub use meros_volumes::{
+    Mode, Writer, WriterReport, Writing, accept_command, expected_database, is_same_server,
+    named_data_directory,
+};
 
 impl Spec for Volume {
     const KIND: Kind = Kind {
