@@ -128,7 +128,9 @@ class State(Hosts):
         self.assert_refused(self.one, "app update applied --mount type=tmpfs,target=/data", "would hide")
         self.assert_refused(self.one, "app update applied --volume part:/data/part", "would hide")
         self.assert_refused(self.one, "app rollback late", "its database would start empty")
-        self.assert_refused(self.one, "app update late --mount-rm /data --volume late:/other", "look for its database")
+        self.assert_refused(self.one, "app update late --mount-rm /data --volume late:/other", "without the files of its database")
+        self.assert_refused(self.one, "app update late --mount type=tmpfs,target=/data/appendonlydir", "without the files")
+        self.assert_refused(self.one, "app update pg --env PGDATA=/var/lib/postgresql/data/below", "without the files")
         self.assertEqual(tasks(self.one, "applied") | tasks(self.one, "late"), before)
 
     def refuses_a_way_around_a_login(self):
@@ -153,7 +155,8 @@ class State(Hosts):
         database = f"--memory 64m {QUICK} --volume /var/lib/nas/db:/data --entrypoint sleep redis 600"
         meros(self.one, f"app run --name first {database}")
         first = tasks(self.one, "first")
-        meros(self.one, f"app run --name renamed --detach {database}")
+        self.assert_refused(self.one, f"app run --name renamed {database}", "without the database that /first has")
+        meros(self.one, f"app run --name renamed --detach --constraint node.hostname!=none {database}")
         why = eventually(self.one, f"{MEROS} why renamed | grep -B9 -A9 'second writer of the database in /var/lib/nas/db'")
         self.assertEqual((tasks(self.one, "first"), tasks(self.one, "renamed")), (first, {}), why)
         meros(self.one, "app remove first --yes")

@@ -48,7 +48,7 @@ pub(crate) use restart::RestartCondition;
 pub use restart::RestartPolicy;
 pub use rollout::{Rollback, Rollout, Share, Traffic};
 pub use secrets::{SecretSource, Secrets};
-pub(crate) use state::is_scratch;
+pub(crate) use state::{Source, Store, is_scratch};
 
 /// The labels that hold the text of `budget`, `placement` and `ordered`.
 const RULE_LABELS: [&str; 3] = [labels::DISRUPTION_BUDGET, labels::PLACEMENT, labels::ORDERED];

@@ -190,6 +190,8 @@ pub struct PutGroup {
     pub apps: BTreeMap<PathId, Arc<RunSpec>>,
     /// The change is only planned.
     pub dry_run: bool,
+    /// The contents are those of a stored version.
+    pub is_rollback: bool,
 }
 
 impl PutGroup {
@@ -202,6 +204,7 @@ impl PutGroup {
             apps: root.apps_within(&id).map(|app| (app.id.clone(), Arc::clone(app))).collect(),
             id,
             dry_run: false,
+            is_rollback: false,
         }
     }
 

@@ -1,9 +1,11 @@
 //! Which of a definition's files outside named and persistent volumes are *state*, and have to last.
 
 use std::borrow::Cow;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
-use meros_objects::kinds::volume::{SentFiles, Writer, expected_database};
+use meros_objects::kinds::volume::{
+    SentFiles, Writer, expected_database, is_same_server, named_data_directory,
+};
 use meros_placement::{Constraint, Operator};
 use meros_proto::docker_mounts::{Mount, MountKind, Volume};
 use meros_proto::labels::{FILES, STATELESS};
@@ -46,28 +48,29 @@ fn may_hold_data(host_path: &str) -> bool {
 /// What an option of `docker run` mounts. Without a source, a volume is like one of the image, and hides nothing.
 struct OptionMount {
     target: String,
-    writable_host_path: Option<String>,
+    host_path: Option<String>,
+    read_only: bool,
 }
 
 impl OptionMount {
     fn parse(Parameter { key, value }: &Parameter) -> Option<Self> {
-        let (target, writable_host_path) = match key.as_str() {
-            "tmpfs" => (value.split(':').next()?.to_owned(), None),
+        let (target, host_path, read_only) = match key.as_str() {
+            "tmpfs" => (value.split(':').next()?.to_owned(), None, false),
             "volume" => {
                 let volume = Volume::parse(value).ok().filter(|it| it.source.is_some())?;
-                let host_path = volume.host_path().filter(|_| !volume.is_read_only());
-                (volume.target.to_owned(), host_path.map(str::to_owned))
+                let host_path = volume.host_path().map(str::to_owned);
+                (volume.target.to_owned(), host_path, volume.is_read_only())
             }
             "mount" => {
                 let mount = Mount::parse(value).ok();
                 let mount =
                     mount.filter(|it| it.kind != MountKind::Volume || it.source.is_some())?;
-                let is_writable = mount.kind == MountKind::Bind && mount.read_only != Some(true);
-                (mount.target, mount.source.filter(|_| is_writable))
+                let host_path = mount.source.filter(|_| mount.kind == MountKind::Bind);
+                (mount.target, host_path, mount.read_only == Some(true))
             }
             _ => return None,
         };
-        Some(Self { target, writable_host_path })
+        Some(Self { target, host_path, read_only })
     }
 }
 
@@ -83,6 +86,33 @@ impl HostMount {
         (source.starts_with('/') && !is_scratch(target))
             .then(|| Self { source: source.into(), target: target.to_owned() })
     }
+}
+
+/// A writable mount.
+pub(crate) struct Store {
+    pub(crate) path: PathBuf,
+    pub(crate) source: Source,
+}
+
+#[derive(PartialEq)]
+pub(crate) enum Source {
+    /// The name of a volume, without the number of an instance.
+    Named(String),
+    Host(PathBuf),
+    Other,
+}
+
+/// Without `..`, as far as that is possible without the file system.
+fn plain(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        if part == Component::ParentDir {
+            plain.pop();
+        } else {
+            plain.push(part);
+        }
+    }
+    plain
 }
 
 impl RunSpec {
@@ -119,9 +149,8 @@ impl RunSpec {
         let of_pod = mounts
             .filter(|mount| !mount.read_only)
             .filter_map(|mount| HostMount::new(mount.host.as_deref()?, &mount.path));
-        let of_options = self
-            .option_mounts()
-            .filter_map(|it| HostMount::new(&it.writable_host_path?, &it.target));
+        let of_options = self.option_mounts().filter(|it| !it.read_only);
+        let of_options = of_options.filter_map(|it| HostMount::new(&it.host_path?, &it.target));
         of_app.chain(of_pod).chain(of_options)
     }
 
@@ -134,7 +163,42 @@ impl RunSpec {
 
     /// The host paths in which it is expected to keep a database.
     pub(crate) fn host_databases(&self) -> impl Iterator<Item = PathBuf> {
-        self.host_mounts().filter(|mount| self.has_database_at(&mount.target)).map(|it| it.source)
+        self.host_mounts().filter(|mount| self.has_database_at(&mount.target)).map(|mount| {
+            let directory = self.data_directory().unwrap_or_default();
+            let within = directory.strip_prefix(&mount.target).unwrap_or(Path::new(""));
+            plain(&mount.source.join(within))
+        })
+    }
+
+    /// The writable mounts of its containers.
+    pub(crate) fn stores(&self) -> Vec<Store> {
+        let named = self.writes().into_iter();
+        let named = named.map(|it| (it.path.to_owned(), Source::Named(it.volume.name.clone())));
+        let of_host = self.host_mounts().map(|it| (it.target, Source::Host(plain(&it.source))));
+        let writable = self.volumes().iter().filter(|it| !it.read_only);
+        let others = writable.map(|it| it.container_path.clone());
+        let others =
+            others.chain(self.option_mounts().filter(|it| !it.read_only).map(|it| it.target));
+        let mut all = Vec::<Store>::new();
+        for (path, source) in named.chain(of_host).chain(others.map(|it| (it, Source::Other))) {
+            if all.iter().all(|store| store.path != Path::new(&path)) {
+                all.push(Store { path: path.into(), source });
+            }
+        }
+        all
+    }
+
+    /// The data directory that the command line or a variable gives to a database.
+    pub(crate) fn data_directory(&self) -> Option<PathBuf> {
+        self.tasks().find_map(|task| {
+            let repository = task.repository().unwrap_or_default();
+            let variables = Vec::from_iter(task.env.clone());
+            named_data_directory(&repository, &variables, &task.command_line()).map(PathBuf::from)
+        })
+    }
+
+    fn command_line(&self) -> Vec<&str> {
+        self.cmd.iter().chain(&self.args).map(String::as_str).collect()
     }
 
     /// Whether it keeps a database in a host path, so that a second instance on that host would damage it.
@@ -142,9 +206,12 @@ impl RunSpec {
         !self.is_stateless() && self.host_databases().next().is_some()
     }
 
-    /// Whether one of its images is one of `other`, whatever the tag.
+    /// Whether one of its images has the same server as one of `other`.
     pub(crate) fn shares_image_with(&self, other: &Self) -> bool {
-        other.tasks().any(|theirs| self.tasks().any(|own| own.repository() == theirs.repository()))
+        let name = |task: &Self| task.repository().unwrap_or_default();
+        other
+            .tasks()
+            .any(|theirs| self.tasks().any(|own| is_same_server(&name(own), &name(theirs))))
     }
 
     /// Its constraints, and the one that such a database needs.
@@ -187,8 +254,7 @@ impl RunSpec {
         self.tasks().any(|task| {
             let repository = task.repository().unwrap_or_default();
             let variables = Vec::from_iter(task.env.clone());
-            let command = Vec::from_iter(task.cmd.iter().chain(&task.args).map(String::as_str));
-            expected_database(&repository, path, &variables, &command).is_some()
+            expected_database(&repository, path, &variables, &task.command_line()).is_some()
         })
     }
 

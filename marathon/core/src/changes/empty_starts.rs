@@ -1,7 +1,6 @@
 //! Finds the changes after which an app starts without files that it has now.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 
 use super::volumes::state::hidden_paths;
@@ -10,9 +9,6 @@ use crate::deployment::Plan;
 use crate::instances::Instance;
 use crate::output::EmptyStart;
 use crate::state::Marathon;
-
-/// The variables that tell a database where in its volume its files are.
-const DATA_DIRECTORIES: [&str; 2] = ["PGDATA", "ETCD_DATA_DIR"];
 
 /// A writable mount of one instance.
 #[derive(PartialEq)]
@@ -58,7 +54,7 @@ impl Marathon {
     }
 
     /// Compares `new` with the definition that it replaces, and with those that still run, as after a failed update.
-    fn lost_mounts(&self, old: &RunSpec, new: &RunSpec) -> BTreeSet<EmptyStart> {
+    pub(super) fn lost_mounts(&self, old: &RunSpec, new: &RunSpec) -> BTreeSet<EmptyStart> {
         let mut found = BTreeSet::new();
         if old.revision() == new.revision() {
             return found;
@@ -99,8 +95,7 @@ impl Marathon {
             !has_volume(&before, mount)
                 && self.objects.table().volume(self.namespace_of(new), &mount.volume).is_none()
         };
-        let looks_elsewhere =
-            DATA_DIRECTORIES.iter().any(|name| old.env.get(*name) != new.env.get(*name));
+        let looks_elsewhere = old.data_directory() != new.data_directory();
         let with_data = before
             .iter()
             .filter(|it| self.volume_facts.has_data(self.namespace_of(old), &it.volume));
@@ -123,77 +118,9 @@ impl Marathon {
         lost.collect()
     }
 
-    fn database_in(&self, spec: &RunSpec, volume: &str) -> Option<&str> {
+    pub(super) fn database_in(&self, spec: &RunSpec, volume: &str) -> Option<&str> {
         self.volume_facts.limit(self.namespace_of(spec), volume)?.database.as_deref()
     }
-}
-
-/// Why a rollback to `new` is refused: nobody has asked for an empty database. That of a failed update has its files.
-pub(super) fn database_left_by_rollback(
-    marathon: &Marathon,
-    old: &RunSpec,
-    new: &RunSpec,
-) -> Option<String> {
-    if marathon.reconciler.of(&new.id).is_unfinished() {
-        return None;
-    }
-    let writes = new.writes().into_iter().map(|write| write.path.to_owned());
-    let places = Vec::from_iter(writes.chain(new.host_data()));
-    marathon.lost_mounts(old, new).into_iter().find_map(|start| {
-        let EmptyStart::LeftDatabase { app, volume } = start else { return None };
-        // That version kept its database in another volume, or in a host path.
-        let replaces_it = |place: &String| {
-            new.has_database_at(place)
-                || path_of(old, &volume).is_some_and(|path| Path::new(path).starts_with(place))
-        };
-        if places.iter().any(replaces_it) {
-            return None;
-        }
-        Some(format!(
-            "that version of {app} lacks the volume {volume}, so its database would start empty. Make the \
-             other changes with `meros app update`, where --mount-rm also removes the volume"
-        ))
-    })
-}
-
-/// Why `new` is refused: the same program would look for its database in another place of the volume.
-pub(super) fn moved_database(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
-    // Another release or command line may look elsewhere, as postgres:18 does.
-    if !programs(old).eq(programs(new)) {
-        return None;
-    }
-    marathon.lost_mounts(old, new).into_iter().find_map(|start| {
-        let EmptyStart::MovedDatabase { app, volume } = start else { return None };
-        let (from, to) = (path_of(old, &volume)?, path_of(new, &volume)?);
-        let used = Path::new(data_directory(old).unwrap_or(from)).strip_prefix(from).ok()?;
-        let next = data_directory(new).unwrap_or(from);
-        let is_corrected = !old.has_database_at(from) && new.has_database_at(to);
-        (Path::new(next) != Path::new(to).join(used) && !is_corrected).then(|| {
-            format!(
-                "{app} would look for its database in {next} and start empty, because with this change the \
-                 files of the volume {volume} are in {}. If you have moved them, suspend the app, take the \
-                 volume away with `meros app update --mount-rm`, and then make this change",
-                Path::new(to).join(used).components().as_path().display()
-            )
-        })
-    })
-}
-
-/// The image and the command line of each container.
-fn programs(spec: &RunSpec) -> impl Iterator<Item = impl PartialEq + use<'_>> {
-    spec.tasks().map(|task| (task.container.as_ref().map(|it| it.image()), &task.cmd, &task.args))
-}
-
-fn data_directory(spec: &RunSpec) -> Option<&str> {
-    let mut named = spec.tasks().flat_map(|task| DATA_DIRECTORIES.map(|name| task.env.get(name)));
-    named.find_map(|directory| Some(directory?.as_str()))
-}
-
-/// Where `spec` has a volume writable. The name may end with the number of an instance.
-fn path_of<'a>(spec: &'a RunSpec, volume: &str) -> Option<&'a str> {
-    let number = volume.rsplit('-').next().and_then(|it| it.parse().ok());
-    let mut all = mounts(spec, number.filter(|_| spec.ordered.is_some())).into_iter();
-    all.find(|mount| mount.volume == volume).map(|mount| mount.path)
 }
 
 /// The files that an instance loses when its task ends because `new` follows `old`.

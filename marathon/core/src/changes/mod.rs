@@ -60,6 +60,8 @@ pub(crate) struct Draft {
     pub(crate) is_direct: bool,
     /// Whether it puts back earlier definitions.
     pub(crate) is_restore: bool,
+    /// A group returns to a stored version.
+    restores_group: bool,
     /// Apps whose definition came with the request.
     sent: BTreeSet<PathId>,
     /// Apps that return to their stable revision during an update.
@@ -80,6 +82,7 @@ impl Draft {
             moves: None,
             is_direct: false,
             is_restore: false,
+            restores_group: false,
             sent: BTreeSet::new(),
             returns: BTreeSet::new(),
             dry_run: false,
@@ -116,7 +119,10 @@ impl Draft {
                 (spec.instances, spec.is_idle) = (*instances, false);
                 self.put_app(Arc::new(spec));
             }
-            RootChange::PutGroup(put) => self.put_group(put)?,
+            RootChange::PutGroup(put) => {
+                self.restores_group = put.is_rollback;
+                self.put_group(put)?;
+            }
             RootChange::Rebalance { app, .. } => self.put_app(Arc::clone(self.app(app)?)),
             RootChange::RestartApp(app) => {
                 let spec = Arc::clone(self.app(app)?);

@@ -1,11 +1,11 @@
 //! What a change of the root means for the data of its apps.
 
+mod databases;
 pub(super) mod state;
 
 use meros_proto::ids::AgentId;
 
 use super::Draft;
-use super::empty_starts::{database_left_by_rollback, moved_database};
 use crate::apps::RunSpec;
 use crate::output::{ChangeError, Violation};
 use crate::secrets::versions;
@@ -18,12 +18,6 @@ impl Marathon {
         // A preview may be of a change that follows the other writer's removal, as in `compose up --prune`.
         let root = (!draft.dry_run).then_some(&draft.root);
         let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
-        let mut restored = put.clone().filter(|_| draft.is_restore && draft.undoes.is_none());
-        if let Some(why) = restored
-            .find_map(|new| database_left_by_rollback(self, self.root.apps.get(&new.id)?, new))
-        {
-            return Err(ChangeError::Invalid(vec![Violation::new("/", why)]));
-        }
         for new in put.filter(|spec| spec.has_named_volumes() && draft.undoes.is_none()) {
             let old = self.root.apps.get(&new.id).map(AsRef::as_ref);
             let left_behind = old.and_then(|old| self.volume_left_behind(old, new));
@@ -32,7 +26,6 @@ impl Marathon {
                 ("/instances", self.second_writer(root, old, new)),
                 ("/", old.and_then(|old| self.other_volume_in_update(old, new))),
                 ("/", old.and_then(|old| self.renamed_database(old, new))),
-                ("/", old.and_then(|old| moved_database(self, old, new))),
                 ("/", old.map_or_else(|| renumbered_volume(self, new), |_| None)),
                 ("/constraints", old.and_then(|old| self.excluded_home(old, new))),
             ];
@@ -42,7 +35,8 @@ impl Marathon {
             }
         }
         validate_adoptions(self, draft)?;
-        state::validate(self, draft)
+        state::validate(self, draft)?;
+        databases::validate(self, draft)
     }
 
     /// Names an agent that has the volume of a running instance of `old`, and that the constraints of `new` exclude.

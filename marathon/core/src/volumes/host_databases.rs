@@ -79,6 +79,7 @@ fn host_of(instance: &Instance) -> Option<&str> {
     Some(&agent.hostname)
 }
 
-fn common_paths(one: &RunSpec, other: &RunSpec) -> impl Iterator<Item = PathBuf> {
+/// The host paths in which both keep a database.
+pub(crate) fn common_paths(one: &RunSpec, other: &RunSpec) -> impl Iterator<Item = PathBuf> {
     one.host_databases().filter(|path| other.host_databases().any(|theirs| theirs == *path))
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use meros_marathon_core::apps::{KillSelection, Ordered, RunSpec, UpgradeStrategy};
-use meros_marathon_core::input::{Expect, PutApp, RootChange};
+use meros_marathon_core::input::{Expect, PutApp, PutGroup, RootChange};
 use meros_marathon_core::instances::{Goal, InstanceId};
 use meros_marathon_core::output::{ChangeDone, ChangeError, EmptyStart};
 use meros_objects::kinds::volume::Volume;
@@ -278,6 +278,11 @@ fn mounting(name: &str, path: &str) -> RunSpec {
     spec
 }
 
+fn with_next_image(mut spec: RunSpec) -> RunSpec {
+    spec.container.as_mut().unwrap().engine = docker(Vec::new()).unwrap().engine;
+    spec
+}
+
 #[test]
 fn each_change_that_hides_data_from_its_app_is_warned_of_or_refused() {
     let left = EmptyStart::LeftDatabase { app: id("/db"), volume: "data".into() };
@@ -290,11 +295,7 @@ fn each_change_that_hides_data_from_its_app_is_warned_of_or_refused() {
         (redis, mounting("new", "/other"), None),
         (redis, mounting("existing", "/data"), Some(vec![left.clone()])),
         (redis, with_volumes("/db", 1, &[]), Some(vec![left])),
-        (
-            redis,
-            RunSpec { cmd: Some("other".into()), ..mounting("data", "/other") },
-            Some(vec![moved]),
-        ),
+        (redis, with_next_image(mounting("data", "/other")), Some(vec![moved])),
         (None, mounting("new", "/data"), Some(vec![renamed])),
         (None, mounting("existing", "/data"), Some(vec![])),
         (None, mounting("data", "/other"), Some(vec![])),
@@ -327,6 +328,7 @@ fn the_same_program_keeps_the_place_of_its_database_in_the_volume() {
         ((USUAL, None), (USUAL, Some("/var/lib/postgresql/data/")), false),
         ((USUAL, None), ("/pg", Some("/pg")), false),
         (("/pg", Some("/pg/data")), ("/srv", Some("/srv/data")), false),
+        (("/pg", Some("/pg")), (USUAL, None), false),
         (("/mistake", None), (USUAL, None), false),
     ] {
         let mut world = World::with_feed(1, 2);
@@ -334,7 +336,11 @@ fn the_same_program_keeps_the_place_of_its_database_in_the_volume() {
         world.deploy(&[database(old)]);
         let result = world.put(database(new));
         assert_eq!(result.is_err(), is_refused, "{old:?} {new:?}: {result:?}");
-        assert!(!is_refused || refusal(result).contains("would look for its database in"));
+        assert!(!is_refused || refusal(result).contains("without the files of its database"));
+        world.run_until_deployed();
+        world.change(scale("/db", 0), false).unwrap();
+        world.run_until_deployed();
+        world.put(RunSpec { instances: 0, ..database(new) }).unwrap();
     }
 }
 
@@ -350,6 +356,13 @@ fn no_rollback_leaves_a_database_without_a_volume() {
         put_volume(&mut world, DATA, json!({"database": database}));
         put_volume(&mut world, ("default", "existing"), json!({}));
         world.deploy(&[mounting("data", "/data")]);
+        let mut group = PutGroup {
+            is_rollback: true,
+            dry_run: true,
+            ..PutGroup::of(&world.view().root, id("/"))
+        };
+        group.apps.insert(id("/db"), earlier.clone().into());
+        assert_eq!(world.change(RootChange::PutGroup(group), false).is_err(), is_refused);
         let earlier = PutApp { spec: earlier.into(), expect: Expect::Any };
         let result = world.change(RootChange::RestoreApp(earlier), false);
         assert_eq!(

@@ -91,7 +91,11 @@ pub(super) fn wanted(
         let old = old.ok_or_else(|| {
             ApiError::unprocessable(format!("Group {id} not available in version {version}"))
         })?;
-        return Ok(PutGroup { seen: put.seen, ..PutGroup::of(&old, id.clone()) });
+        return Ok(PutGroup {
+            seen: put.seen,
+            is_rollback: true,
+            ..PutGroup::of(&old, id.clone())
+        });
     }
     if let Some(factor) = body.scale_by {
         put.seen.ok_or_else(|| super::no_group(id.as_str()))?;

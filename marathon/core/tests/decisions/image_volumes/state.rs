@@ -75,6 +75,13 @@ fn stateless(mut spec: RunSpec) -> RunSpec {
     spec
 }
 
+/// With a constraint, by which a user takes charge of its place.
+fn anywhere(spec: RunSpec) -> RunSpec {
+    let any =
+        Constraint { field: "hostname".into(), operator: Operator::Like, value: Some(".*".into()) };
+    RunSpec { constraints: vec![any], ..spec }
+}
+
 impl Case {
     fn new(spec: RunSpec) -> Self {
         Self::of_version(spec, ClusterVersion::LATEST)
@@ -371,6 +378,37 @@ fn no_new_mount_or_runtime_hides_a_database() {
 }
 
 #[test]
+fn a_database_is_neither_hidden_nor_sent_elsewhere_wherever_its_files_are() {
+    let in_image = with_image("/with-volume-postgres", "postgres:17", 1);
+    let on_host =
+        with_host_path(with_image("/on-host", "postgres:17", 1), "/srv/db", POSTGRES_DATA);
+    for spec in [in_image.clone(), on_host] {
+        let mut case = Case::new(spec.clone());
+        let with_directory = |path: &str| {
+            let mut spec = spec.clone();
+            spec.env.insert("PGDATA".into(), path.into());
+            spec
+        };
+        for next in [
+            with_directory("/elsewhere"),
+            with_directory(&format!("{POSTGRES_DATA}/below")),
+            RunSpec { cmd: Some("postgres -D /elsewhere".into()), ..spec.clone() },
+            with_host_path(with_directory("/new"), "/srv/new", "/new"),
+        ] {
+            let refusal = format!("{:?}", send(&mut case.world, &put(next), false));
+            assert!(refusal.contains("Invalid"), "{}: {refusal}", spec.id);
+        }
+        let inner = with_host_path(spec.clone(), "/srv/log", &format!("{POSTGRES_DATA}/pg_wal"));
+        assert!(spec.id == in_image.id || send(&mut case.world, &put(inner), false).is_err());
+        case.apply(put(with_directory(POSTGRES_DATA)));
+        case.apply(put(with_host_path(spec.clone(), "/srv/dumps", "/var/lib/postgresql/dumps")));
+    }
+    let mut case = Case::new(in_image);
+    case.refuse(with_image("/with-volume-postgres", "postgres:18-alpine", 1));
+    case.apply(put(with_image("/with-volume-postgres", "postgres:17.6", 1)));
+}
+
+#[test]
 fn a_change_that_replaces_a_sent_file_says_so() {
     let mut case = Case::new(with_sent_file("/app/db.json", false));
     let path = "/app/db.json".to_owned();
@@ -422,7 +460,8 @@ fn no_two_databases_have_the_same_path_of_one_host() {
         with_host_path(with_image(name, "postgres", instances), host, POSTGRES_DATA)
     };
     let mut case = Case::new(database("/first", 1, "/var/tmp/db"));
-    for spec in [database("/first", 2, "/var/tmp/db"), database("/renamed", 2, "/var/tmp/db/")] {
+    let renamed = anywhere(database("/renamed", 2, "/var/tmp/db/../db/"));
+    for spec in [database("/first", 2, "/var/tmp/db"), renamed] {
         send(&mut case.world, &put(spec), false).unwrap();
         case.world.run_for(MINUTE);
     }
@@ -444,10 +483,12 @@ fn a_database_asks_for_a_local_path_only_while_another_instance_has_that_path() 
         with_host_path(with_image(name, "postgres", instances), host, POSTGRES_DATA)
     };
     let mut case = Case::new(database("/first", 1, "/mnt/db"));
+    let refusal = send(&mut case.world, &put(database("/renamed", 1, "/mnt/db")), false);
+    assert!(format!("{refusal:?}").contains("that /first has in /mnt/db on agent-"), "{refusal:?}");
     for (spec, expected) in [
         (changed(database("/first", 1, "/mnt/db"), 1), &[][..]),
         (database("/elsewhere", 1, "/mnt/other"), &[]),
-        (database("/renamed", 1, "/mnt/db"), &["/mnt/db"]),
+        (anywhere(database("/renamed", 1, "/mnt/db")), &["/mnt/db"]),
         (database("/elsewhere", 2, "/mnt/other"), &["/mnt/other"]),
         (stateless(database("/cache", 2, "/mnt/cache")), &[]),
     ] {

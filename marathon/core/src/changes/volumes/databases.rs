@@ -1,0 +1,192 @@
+//! Refuses the changes after which a database would start empty although nobody has asked for that.
+//!
+//! To take a database's volume or host path away is to ask for it. To keep the mount and look elsewhere is not.
+
+use std::path::{Path, PathBuf};
+
+use crate::apps::{RunSpec, Source, Store};
+use crate::changes::Draft;
+use crate::output::{ChangeError, EmptyStart, Violation};
+use crate::state::Marathon;
+use crate::volumes::host_databases::{common_paths, twins};
+use crate::volumes::state;
+
+/// From this release on, PostgreSQL's image has another `VOLUME`.
+const POSTGRES_WITH_NEW_VOLUME: u32 = 18;
+
+/// Undoing a deployment is always possible.
+pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeError> {
+    let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
+    let mut faults = put.filter(|_| draft.undoes.is_none()).filter_map(|new| {
+        let Some(old) = marathon.root.apps.get(&new.id) else {
+            return Some(Violation::new("/constraints", left_on_host(marathon, new)?));
+        };
+        let is_rollback = draft.is_restore || draft.restores_group;
+        let left = is_rollback.then(|| left_by_rollback(marathon, old, new)).flatten();
+        let why = left.or_else(|| missed(marathon, old, new));
+        Some(Violation::new("/", why.or_else(|| left_in_volume(marathon, old, new))?))
+    });
+    faults.next().map_or(Ok(()), |fault| Err(ChangeError::Invalid(vec![fault])))
+}
+
+/// A new app that continues another one's database in a host path could start on any host.
+fn left_on_host(marathon: &Marathon, new: &RunSpec) -> Option<String> {
+    let is_near = |twin: &RunSpec| marathon.namespace_of(twin) == marathon.namespace_of(new);
+    let mut all = twins(new, &marathon.root).filter(|it| new.constraints.is_empty() && is_near(it));
+    all.find_map(|twin| {
+        let host = marathon.instances.of(&twin.id).find_map(|it| it.state_host.as_ref())?;
+        let (app, path) = (&new.id, common_paths(new, twin).next()?);
+        let (twin, path, host) = (&twin.id, path.display(), &host.hostname);
+        Some(format!(
+            "{app} would start on another host, without the database that {twin} has in {path} on {host}. \
+             To take it over, constrain {app} to that host (node.hostname=={host}), and remove {twin}. For a \
+             database of its own, give it another path, or constrain it to other hosts"
+        ))
+    })
+}
+
+/// The version of a failed update has its files.
+fn left_by_rollback(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
+    if marathon.reconciler.of(&new.id).is_unfinished() {
+        return None;
+    }
+    let lost = marathon.lost_mounts(old, new).into_iter().find_map(|start| match start {
+        EmptyStart::LeftDatabase { volume, .. } => Some(volume),
+        _ => None,
+    });
+    let (app, volume) = (&new.id, lost?);
+    let directory = directory_of(marathon, old);
+    // That version kept its database in another volume, or in a host path.
+    let replaces_it = |store: &Store| {
+        store.source != Source::Other
+            && (new.has_database_at(&store.path.to_string_lossy())
+                || directory.as_ref().is_some_and(|it| it.starts_with(&store.path)))
+    };
+    (!new.stores().iter().any(replaces_it)).then(|| {
+        format!(
+            "that version of {app} lacks the volume {volume}, so its database would start empty. Make the \
+             other changes with `meros app update`, where --mount-rm also removes the volume"
+        )
+    })
+}
+
+/// The same image would no longer find its files. Another one may look elsewhere, as postgres:18 does.
+fn missed(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
+    let is_suspended = old.instances == 0 && new.instances == 0;
+    if is_suspended || !old.config_differs(new) || !images(old).eq(images(new)) {
+        return None;
+    }
+    let (before, after, directory) = (old.stores(), new.stores(), directory_of(marathon, old)?);
+    let (source, within) = place(&before, &directory);
+    let has_files = match source {
+        Some(Source::Named(name)) => has_database(marathon, old, name),
+        Some(Source::Host(_)) => state::has_any(marathon, &old.id) && !new.is_stateless(),
+        Some(Source::Other) => false,
+        None => is_in_image_volume(marathon, new, &directory),
+    };
+    let next = next_directory(marathon, old, new, &directory);
+    let is_missed = match (source, &next) {
+        (None, next) => next.as_ref() != Some(&directory),
+        (Some(source), _) if after.iter().all(|store| store.source != *source) => false,
+        (Some(_), None) => true,
+        (Some(_), Some(next)) => {
+            place(&after, next) != (source, within)
+                || parts(&after, next).any(|part| parts(&before, &directory).all(|it| it != part))
+        }
+    };
+    (has_files && is_missed).then(|| {
+        format!(
+            "{app} would start without the files of its database, which it has at {}: they would be hidden, \
+             or it would look elsewhere. If you move them yourself, run `meros app suspend {app}` first, \
+             and make this change while the app has no instances",
+            directory.display(),
+            app = new.id
+        )
+    })
+}
+
+/// PostgreSQL's image would have no `VOLUME` where the files are.
+fn left_in_volume(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
+    let tag = |image: &str| image.rsplit('/').next()?.strip_prefix("postgres:").map(str::to_owned);
+    let release = |tag: String| tag.split(['.', '-', '@']).next()?.parse::<u32>().ok();
+    let (from, to) = (images(old).flatten().find_map(tag)?, images(new).flatten().find_map(tag)?);
+    let is_new = |release| release >= POSTGRES_WITH_NEW_VOLUME;
+    if is_new(release(from)?) || release(to).is_some_and(|it| !is_new(it)) {
+        return None;
+    }
+    let directory =
+        directory_of(marathon, old).filter(|it| place(&old.stores(), it).0.is_none())?;
+    is_in_image_volume(marathon, new, &directory).then(|| {
+        format!(
+            "the new image would start empty, since from release {POSTGRES_WITH_NEW_VOLUME} on it has no VOLUME \
+             at {}. Dump the database into a new app. To give its files up, add the label MEROS_STATELESS=true",
+            directory.display()
+        )
+    })
+}
+
+/// Where its containers have their database.
+fn directory_of(marathon: &Marathon, spec: &RunSpec) -> Option<PathBuf> {
+    let has_files = |store: &Store| matches!(&store.source, Source::Named(name) if has_database(marathon, spec, name));
+    let found = || spec.stores().into_iter().find(has_files).map(|store| store.path);
+    spec.data_directory().or_else(|| usual_directory(marathon, spec)).or_else(found)
+}
+
+/// Where `new` looks for the database that `old` has in `directory`. `None`: in no mount, and in no `VOLUME`.
+fn next_directory(
+    marathon: &Marathon,
+    old: &RunSpec,
+    new: &RunSpec,
+    directory: &Path,
+) -> Option<PathBuf> {
+    let by_default = old.data_directory().is_none().then(|| directory.to_owned());
+    let usual = by_default.clone().filter(|it| old.has_database_at(&it.to_string_lossy()));
+    new.data_directory().or(usual).or_else(|| usual_directory(marathon, new)).or(by_default)
+}
+
+/// The innermost mount or `VOLUME` that is known as a data directory.
+fn usual_directory(marathon: &Marathon, spec: &RunSpec) -> Option<PathBuf> {
+    let mounts = spec.stores().into_iter().map(|store| store.path);
+    let all = mounts.chain(image_volumes(marathon, spec).map(PathBuf::from));
+    all.filter(|path| spec.has_database_at(&path.to_string_lossy())).max()
+}
+
+/// What is mounted at `directory` or above it, and the way from there.
+fn place<'a>(stores: &'a [Store], directory: &'a Path) -> (Option<&'a Source>, &'a Path) {
+    let above = stores.iter().filter_map(|it| Some((it, directory.strip_prefix(&it.path).ok()?)));
+    let innermost = above.max_by_key(|(store, _)| &store.path);
+    innermost.map_or((None, directory), |(store, within)| (Some(&store.source), within))
+}
+
+/// The mounts within a data directory. Below `/var/lib/postgresql`, only `data` and releases have the database.
+fn parts<'a>(stores: &'a [Store], directory: &'a Path) -> impl Iterator<Item = &'a Path> {
+    let within = stores.iter().filter_map(move |store| store.path.strip_prefix(directory).ok());
+    within.filter(move |part| {
+        let Some(first) = part.iter().next().and_then(|it| it.to_str()) else { return false };
+        directory != Path::new("/var/lib/postgresql")
+            || first == "data"
+            || first.parse::<u32>().is_ok()
+    })
+}
+
+fn has_database(marathon: &Marathon, spec: &RunSpec, volume: &str) -> bool {
+    let first = spec.ordered.is_some().then_some(0);
+    let mut same = spec.named_volumes().filter(|it| it.name == volume);
+    same.any(|it| marathon.database_in(spec, &it.name_for(first)).is_some())
+}
+
+fn is_in_image_volume(marathon: &Marathon, spec: &RunSpec, directory: &Path) -> bool {
+    !spec.is_stateless() && image_volumes(marathon, spec).any(|path| directory.starts_with(path))
+}
+
+/// Those of its first instance with state.
+fn image_volumes<'a>(marathon: &'a Marathon, spec: &'a RunSpec) -> impl Iterator<Item = &'a str> {
+    let all = state::has_any(marathon, &spec.id).then(|| marathon.instances.of(&spec.id));
+    let first = all.into_iter().flatten().find(|instance| instance.has_state());
+    let paths = first.and_then(|instance| instance.image_home.as_ref()?.paths.as_ref());
+    paths.into_iter().flatten().map(String::as_str)
+}
+
+fn images(spec: &RunSpec) -> impl Iterator<Item = Option<&str>> {
+    spec.tasks().map(|task| task.container.as_ref()?.image())
+}
