@@ -9,6 +9,8 @@ use meros_proto::time::Timestamp;
 
 /// The times of files go in steps, and may be so much earlier than those of the daemon.
 const CLOCK_STEP: Duration = Duration::from_millis(20);
+/// A daemon that ends may have sent so many last lines to the file without logging them.
+const UNLOGGED_LINES_MAX: usize = 8;
 
 /// Output of one stream that the daemon has kept: all bytes, and where and when each piece began.
 #[derive(Debug, Default)]
@@ -59,7 +61,11 @@ impl Kept {
         if newest > 0 && agree(tail, &self.bytes, newest) {
             return newest;
         }
-        overlap(tail, &self.bytes, start_of(piece_after(written + CLOCK_STEP)))
+        let newest = start_of(piece_after(written + CLOCK_STEP));
+        let line_ends = (1..tail.len()).rev().filter(|end| tail[end - 1] == b'\n');
+        let ends = [tail.len()].into_iter().chain(line_ends.take(UNLOGGED_LINES_MAX));
+        let mut positions = ends.map(|end| overlap(&tail[..end], &self.bytes, newest));
+        positions.find(|position| *position > 0).unwrap_or_default()
     }
 }
 
@@ -101,6 +107,8 @@ mod tests {
             // The daemon has dropped the beginning.
             (&lines[2..], "a\nb\nc\n", 3, "d\n"),
             (&lines[2..], "a\n", 1, "c\nd\n"),
+            // The daemon has ended before it logged the last line.
+            (&[(1, "a\n"), (2, "b\n"), (90, "d\n")], "a\nb\nc\n", 3, "d\n"),
             // The file's time is a little too early.
             (&lines[..], "a\nb\nc\nd\n", 3, ""),
             (&lines[..1], "a\n", 0, ""),
