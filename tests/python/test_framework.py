@@ -37,6 +37,7 @@ class WithCluster(unittest.TestCase):
         thread.start()
         self.addCleanup(thread.join)
         self.addCleanup(framework.finish)
+        wait_for("the framework", lambda: "test" in self.cluster.meros("framework", "list"))
         return framework
 
     def ends(self, group):

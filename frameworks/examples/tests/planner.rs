@@ -49,6 +49,9 @@ impl Running {
             (mpsc::channel(), Ends::default(), scheduler.waker());
         let mut planner = Obedient(received, Arc::clone(&ends));
         runtime.spawn(async move { Framework::new(scheduler).run(&mut planner).await });
+        wait_for("the framework", || {
+            cluster.meros(&["framework", "list"]).contains("test").then_some(())
+        });
         Self { _runtime: runtime, cluster, orders, waker, ends }
     }
 
