@@ -64,6 +64,16 @@ class Writers(Hosts):
             stateless = "app update shop/cache --label MEROS_STATELESS=true --detach 2>&1"
             self.assertIn("/shop/cache loses what it has written to a VOLUME", self.member(stateless))
             self.start_two_at_once_on_an_empty_volume()
+            self.name_one_folder_twice()
+
+    def name_one_folder_twice(self) -> None:
+        self.one.run("mkdir -m 777 /var/lib/folder")
+        for name in ("first", "second"):
+            meros(self.one, f"volume create {name} --opt type=none --opt o=bind --opt device=/var/lib/folder")
+            meros(self.one, f"app run --name {name} -v {name}:/data --detach {QUICK} busybox sh -c '{FAKE_DATABASE}'")
+            eventually(self.one, "test -s /var/lib/folder/log")
+        self.shows("why second", "another task writes to it through the volume first")
+        self.assertEqual(self.one.run("cat /var/lib/folder/log"), "started\n")
 
     def mistype_the_image(self, app: str, image: str, token: str) -> None:
         """The app is in a namespace, so its agent doesn't ask a registry on the host's loopback address."""

@@ -172,6 +172,14 @@ impl Ledger {
         }
     }
 
+    /// Another volume for the same path of the host, to which a twin of `candidate` writes.
+    fn alias_with_twin(&self, mount: &Mount, candidate: &Writer) -> Option<&Name> {
+        let all = mount.is_host_path.then_some(&self.by_volume).into_iter().flatten();
+        all.filter(|(name, written)| **name != mount.volume && written.source == mount.source)
+            .find(|(_, written)| written.writers.iter().any(|(_, it)| it.is_twin_of(candidate)))
+            .map(|(name, _)| name)
+    }
+
     /// Whether `candidate` has to wait for the end of a twin's head start.
     fn postpones(&self, name: &Name, candidate: &Writer) -> bool {
         self.by_volume.get(name).is_some_and(|written| {
@@ -237,6 +245,14 @@ impl Volumes {
             let report = WriterReport::new(contents.database, &ledger.writers(name), Some(writer));
             if !report.has_database() && ledger.postpones(name, writer) {
                 return Ok(Admission::Postponed);
+            }
+            if let Some((_, alias)) =
+                ledger.alias_with_twin(mount, writer).filter(|_| report.has_database())
+            {
+                let path = mount.source.display();
+                return Ok(Admission::Refused(format!(
+                    "{path} holds a database, and another task writes to it through the volume {alias}"
+                )));
             }
             let is_first = !ledger.by_volume.contains_key(name);
             let age = if mount.seed.is_some() || contents.is_empty { Age::New } else { Age::Old };
