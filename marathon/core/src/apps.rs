@@ -23,6 +23,7 @@ mod autoscale;
 mod budget;
 mod container;
 mod live;
+mod mounts;
 mod ordered;
 mod pinned_image;
 mod pod;
@@ -42,13 +43,14 @@ pub use meros_task::{
     ContainerNetwork, Docker, Engine, Fetch, Image, Ipc, IpcMode, Limit, NAMED_PROVIDER,
     Networking, Parameter, ResourceLimits, Seccomp, check_named_volume,
 };
+pub(crate) use mounts::{Source, Store};
 pub use ordered::{Ordered, StopHook};
 pub use pod::{ExecutorResources, Mount, Pod, PodContainer};
 pub(crate) use restart::RestartCondition;
 pub use restart::RestartPolicy;
 pub use rollout::{Rollback, Rollout, Share, Traffic};
 pub use secrets::{SecretSource, Secrets};
-pub(crate) use state::{Source, Store, is_scratch};
+pub(crate) use state::is_scratch;
 
 /// The labels that hold the text of `budget`, `placement` and `ordered`.
 const RULE_LABELS: [&str; 3] = [labels::DISRUPTION_BUDGET, labels::PLACEMENT, labels::ORDERED];

@@ -152,7 +152,8 @@ impl Marathon {
             self.footprints.waiting.contains_key(&spec.id) || self.vacancies.lacks_space(&spec.id);
         let open_port = self.waiting_specs(&spec.id).find_map(|it| way_around(self, it));
         // An instance that has a host waits only for that one.
-        let needs_host = self.instances.of(&spec.id).any(|it| it.is_scheduled() && !it.has_state());
+        let needs_host = spec.has_host_database()
+            && self.instances.of(&spec.id).any(|it| it.is_scheduled() && !it.has_state());
         let databases = needs_host.then(|| host_databases::excluded_hosts(self, spec));
         secret
             .chain(open_port.map(Blocker::OpenPort))

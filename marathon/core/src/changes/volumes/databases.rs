@@ -107,7 +107,10 @@ fn missed(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
 
 /// PostgreSQL's image would have no `VOLUME` where the files are.
 fn left_in_volume(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
-    let tag = |image: &str| image.rsplit('/').next()?.strip_prefix("postgres:").map(str::to_owned);
+    let tag = |image: &str| match image.rsplit('/').next()? {
+        "postgres" => Some("latest".to_owned()),
+        name => name.strip_prefix("postgres:").map(str::to_owned),
+    };
     let release = |tag: String| tag.split(['.', '-', '@']).next()?.parse::<u32>().ok();
     let (from, to) = (images(old).flatten().find_map(tag)?, images(new).flatten().find_map(tag)?);
     let is_new = |release| release >= POSTGRES_WITH_NEW_VOLUME;

@@ -405,6 +405,7 @@ fn a_database_is_neither_hidden_nor_sent_elsewhere_wherever_its_files_are() {
     }
     let mut case = Case::new(in_image);
     case.refuse(with_image("/with-volume-postgres", "postgres:18-alpine", 1));
+    case.refuse(with_image("/with-volume-postgres", "postgres", 1));
     case.apply(put(with_image("/with-volume-postgres", "postgres:17.6", 1)));
 }
 
