@@ -66,4 +66,6 @@ pub mod phrase;
 pub mod record;
 pub mod subscription;
 pub mod succession;
+#[cfg(feature = "grpc")]
+pub mod tls;
 pub mod versions;

@@ -7,7 +7,7 @@ use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilde
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, CryptoProvider, ring};
+use rustls::crypto::{self, CryptoProvider};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -55,13 +55,7 @@ pub(crate) fn with_tls(
     if ADDED.read().unwrap_or_else(PoisonError::into_inner).is_empty() && SYSTEM.0.is_empty() {
         return Err(format!("no CA certificates were found{}", SYSTEM.1));
     }
-    #[expect(
-        deprecated,
-        reason = "this and the order of groups are as in `meros_runtime::tls::provider`"
-    )]
-    let mut provider = ring::default_provider();
-    provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
-    let provider = Arc::new(provider);
+    let provider = Arc::new(meros_proto::tls::provider());
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

@@ -43,13 +43,7 @@ pub(super) struct Changes {
 struct Resolver(Arc<Routing>);
 
 pub(crate) fn server_config(routing: Arc<Routing>) -> Result<Arc<ServerConfig>, rustls::Error> {
-    #[expect(
-        deprecated,
-        reason = "this and the order of groups are as in `meros_runtime::tls::provider`"
-    )]
-    let mut provider = rustls::crypto::ring::default_provider();
-    provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
-    let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(meros_proto::tls::provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Resolver(routing)));
