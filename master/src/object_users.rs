@@ -4,6 +4,7 @@ use futures_util::future::BoxFuture;
 use meros_master_core::{Answer, Input, Task};
 use meros_master_secrets::FindUser;
 use meros_master_term::convert::kept;
+use meros_master_term::framework_reader::Silent;
 use meros_master_term::log::raft::redirect_to_leader;
 use meros_objects::kinds::namespace::Namespace;
 use meros_objects::kinds::network::Network;
@@ -38,11 +39,15 @@ async fn find_user(api: &Api, key: Key) -> Result<Option<String>, Status> {
             .read(|it| it.table.rules(&key.name))
             .is_some_and(|it| it.spec.removing && !it.spec.removed)
     };
-    if key.kind == Namespace::KIND.name
-        && !is_closed()
-        && let Some(found) = crate::namespaces::definition(api, &key.name).await
-    {
-        return Ok(Some(found));
+    if key.kind == Namespace::KIND.name && !is_closed() {
+        let found = crate::namespaces::definition(api, &key.name).await.map_err(|Silent(name)| {
+            Status::unavailable(format!(
+                "the framework {name} doesn't answer, and may have apps or jobs of that name: start it first"
+            ))
+        })?;
+        if found.is_some() {
+            return Ok(found);
+        }
     }
     let answer = api.ask(false, |reply| Input::View { reply }).await;
     let Ok(Answer::View(snapshot)) = answer else { return Err(redirect_to_leader(None)) };

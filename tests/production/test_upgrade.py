@@ -8,15 +8,17 @@ import json
 import re
 import shutil
 import ssl
+import time
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import IMAGES, MEROS, PORT, SETUP, join_tokens, long_test, wait_for, wait_until_ready
+from cluster import IMAGES, MEROS, PORT, SETUP, join_tokens, kill, long_test, wait_for, wait_until_ready
 from hosts import shell
 from load import Client
 from test_setup import Hosts, eventually, meros, tasks
 
 ROLES = ["master", "agent", "marathon", "batch", "gateway"]
 PUBLISHED = 8000
+RESTART_WAIT = 5
 # It says that it is Meros, and then runs the real one for all roles but one.
 FAULTY = r"""
 #include <string.h>
@@ -88,10 +90,20 @@ class UnderLoad(Hosts):
                 connection.close()
             assert b"Welcome to nginx!" in page, (host, port, page)
 
+        def list_apps(_):
+            began = time.monotonic()
+            try:
+                meros(self.one, "app list")
+            except AssertionError as error:
+                # A slow machine needs longer to go back from a faulty master than commands wait for a restart.
+                if "connection refused" not in str(error) or time.monotonic() - began < RESTART_WAIT:
+                    raise
+                meros(self.one, "app list")
+
         warming = Client(20, visit)
         warming.wait_until_served("the app", 1)
         warming.stop()
-        self.clients = [Client(20, visit), Client(1, lambda _: meros(self.one, "app list"))]
+        self.clients = [Client(20, visit), Client(1, list_apps)]
         for client in self.clients:
             self.addCleanup(client.stop)
 
@@ -104,7 +116,7 @@ class UnderLoad(Hosts):
         for client in self.clients:
             client.stop()
             self.assertGreater(len(client.attempts), 5)
-            self.assertFalse(client.failures(0))
+            self.assertFalse({it.failure[-200:] for it in client.failures(0)})
 
     def line(self, options):
         return f"upgrade --backup-dir {self.folder} {options}"
@@ -201,6 +213,19 @@ class Upgrades(UnderLoad):
             shell(f"cp {self.first} {program(two)}.new && mv {program(two)}.new {program(two)}")
             self.assertRegex(self.order("PUT", digest_of(data := self.second.read_bytes()), data), "^200 ")
             self.assert_refused(one, self.line(""), f"interrupted before {two.address}")
+            self.restart_the_master_before_marathon_returns()
+
+    def restart_the_master_before_marathon_returns(self):
+        """Commands wait for an election only if the answer has this code."""
+        one, folder = self.one, "/etc/meros/cluster"
+        marathon = one.children(SETUP)["marathon"]
+        one.run(f"kill -STOP {marathon}")
+        kill(one, "master")
+        request = f'curl -si --cacert {folder}/authority.pem -H "Authorization: Bearer $(cat {folder}/admin.token)"'
+        answer = eventually(one, f"{request} https://{one.address}:{PORT}/v2/apps | grep -B 20 'No framework named'")
+        self.assertIn("meros-error: no-leader", answer)
+        one.run(f"kill -CONT {marathon}")
+        self.assertEqual(tasks(one, "web"), self.tasks[0])
 
     @long_test
     def test_three_servers_take_two_commands_at_once_and_go_back_after_a_failure(self):

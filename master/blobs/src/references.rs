@@ -3,21 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Limited};
 use meros_access::Audience;
 use meros_master_core::{Answer, Input};
 use meros_master_term::Term;
 use meros_master_term::directory::{BATCH, MARATHON};
-use meros_master_term::own_calls::ask_as_master;
+use meros_master_term::framework_reader::{FrameworkReader, Silent};
 use meros_proto::image_name::sha256_digits_in;
 use meros_runtime::spawn::spawn_blocking;
 use serde_json::Value;
-use tokio::time::timeout;
 
 use crate::BlobError;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// Their digits. Fails unless all who may name one have answered.
 pub(crate) async fn in_use(term: &Term) -> Result<BTreeSet<String>, BlobError> {
@@ -50,39 +47,38 @@ pub(crate) async fn in_use(term: &Term) -> Result<BTreeSet<String>, BlobError> {
         used
     })
     .await?;
+    let reader = FrameworkReader { term, patience: ANSWER_TIMEOUT };
     for (name, audience) in term.directory.names() {
-        let added = match audience {
-            Audience::Marathon => read(term, &name, "/v2/digests", &mut used).await.map(drop),
-            _ => add_jobs(term, &name, &mut used).await,
-        };
-        added.ok_or_else(|| unknown(&format!("the framework {name}")))?;
+        let added = add_definitions(reader, &name, audience, &mut used).await;
+        added.map_err(|Silent(name)| unknown(&format!("the framework {name}")))?;
     }
     Ok(used)
 }
 
-async fn add_jobs(term: &Term, framework: &str, used: &mut BTreeSet<String>) -> Option<()> {
-    read(term, framework, "/v1/batch/digests", used).await?;
-    let mut after = String::new();
-    loop {
-        let page = read(term, framework, &format!("/v1/batch/jobs?after={after}"), used).await?;
-        let Some(next) = page["next"].as_str() else { return Some(()) };
-        after = form_urlencoded::byte_serialize(next.as_bytes()).collect();
-    }
-}
-
-/// Adds the digests in an answer, and returns that.
-async fn read(
-    term: &Term,
+async fn add_definitions(
+    reader: FrameworkReader<'_>,
     framework: &str,
-    path: &str,
+    audience: Audience,
     used: &mut BTreeSet<String>,
-) -> Option<Value> {
-    let exchange = async {
-        let answer =
-            ask_as_master(term, framework, path).await.filter(|it| it.status().is_success())?;
-        Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()
+) -> Result<(), Silent> {
+    let mut add = |json: &Value| {
+        used.extend(sha256_digits_in(json.to_string().as_bytes()).map(str::to_owned));
     };
-    let body = timeout(ANSWER_TIMEOUT, exchange).await.ok()??.to_bytes();
-    used.extend(sha256_digits_in(&body).map(str::to_owned));
-    serde_json::from_slice(&body).ok()
+    let is_marathon = audience == Audience::Marathon;
+    let listed = reader
+        .get(framework, if is_marathon { "/v2/digests" } else { "/v1/batch/digests" })
+        .await?;
+    // A framework that refuses the masters has not said that it needs nothing.
+    if listed.is_null() {
+        return Err(Silent(framework.to_owned()));
+    }
+    add(&listed);
+    if !is_marathon {
+        let none = reader.find_job(framework, |job| {
+            add(job);
+            None::<()>
+        });
+        none.await?;
+    }
+    Ok(())
 }

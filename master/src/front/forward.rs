@@ -13,6 +13,7 @@ use hyper::body::Frame;
 use meros_access::{Audience, Guard};
 use meros_master_term::directory::Route;
 use meros_master_term::log::raft::LeaderAddress;
+use meros_master_term::presence::Presence;
 use meros_master_term::request::Request;
 use meros_master_term::respond;
 use meros_proto::error_code::ErrorCode;
@@ -212,10 +213,14 @@ async fn to_framework(api: &Api, name: &str, target: &Target, mut request: Reque
         true => StatusCode::SERVICE_UNAVAILABLE,
         false => StatusCode::NOT_FOUND,
     };
-    unreachable(
-        status,
-        format!("No framework named '{name:.100}' with a certificate has subscribed"),
-    )
+    let message = format!("No framework named '{name:.100}' with a certificate has subscribed");
+    let answer = unreachable(status, message);
+    // After a slow restart of the masters it has to win an election first, and clients wait for that.
+    let is_away = waits && api.guard.is_cluster() && api.presence_of(name).await == Presence::Away;
+    match is_away || directory.has(name) {
+        true => with_code(answer, ErrorCode::NoLeader),
+        false => answer,
+    }
 }
 
 fn streamed(request: &mut Request, headers: &mut HeaderMap) -> Body {

@@ -15,9 +15,11 @@ pub mod trust;
 
 pub mod connections;
 pub mod directory;
+pub mod framework_reader;
 pub mod identity;
 pub mod metrics;
 pub mod own_calls;
+pub mod presence;
 mod term;
 pub mod watchers;
 

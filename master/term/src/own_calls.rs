@@ -7,12 +7,6 @@ use meros_runtime::client::role::{self, Answer, RoleError};
 use crate::directory::Route;
 use crate::term::Term;
 
-/// Sends GET to a framework, with the right to read.
-pub async fn ask_as_master(term: &Term, name: &str, path: &str) -> Option<Answer> {
-    let viewer = Subject { grants: vec!["cluster-viewer".to_owned()], ..Subject::key_holder() };
-    ask_as(term, viewer, name, path)?.await.ok()
-}
-
 /// Sends GET to a framework, with the rights of `subject`. `None`: there is no such framework.
 pub fn ask_as(
     term: &Term,

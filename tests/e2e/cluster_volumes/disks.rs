@@ -3,6 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
+use serde_json::json;
 
 use super::moves::{Cluster, kill};
 use super::{all_deleted, released, status};
@@ -89,6 +90,36 @@ async fn restored_masters_find_moved_and_later_volumes_and_leave_a_conflict_to_t
     cluster.exports("--removed again", "the first").await;
     cluster.exports("later", "the later one").await;
     assert_eq!(cluster.writes_on(2).await, task, "the app has run on");
+    cluster.stop_after_crashes().await;
+}
+
+#[tokio::test]
+async fn a_new_leader_gives_away_nothing_that_a_stopped_marathon_may_need() {
+    let mut cluster = Cluster::start().await;
+    cluster.writes_on(1).await;
+    cluster.succeeds("app remove writer", &[]).await;
+    released(&cluster.roles.master.api, "db").await;
+    cluster.marathon.process.terminated().await;
+    // This one has its state with the masters, and no task by which an agent could tell of it.
+    cluster.marathon = cluster.roles.marathon_with(&[]).await;
+    cluster.succeeds("app run --name shop/idle --replicas 0 --volume db:/data busybox", &[]).await;
+    kill(&mut cluster.marathon.process).await;
+    let Roles { master, home, .. } = &mut cluster.roles;
+    let (port, work_dir) = (master.api.address.port().to_string(), home.join("master"));
+    kill(&mut master.process).await;
+    *master = Role::start(home, "master", &["--port", &port, "--work-dir", &work_dir]).await;
+    registered(&master.api, 2).await;
+
+    let removal = master.api.delete("/objects/volumes/db").await.text;
+    assert!(removal.contains("marathon, which doesn't answer, may have a definition"), "{removal}");
+    let creation = master.api.put("/objects/namespaces/shop", &json!({})).await.text;
+    assert!(creation.contains("marathon doesn't answer, and may have apps"), "{creation}");
+    cluster.marathon = cluster.roles.marathon_with(&[]).await;
+    until("the answer of Marathon", async || {
+        let refusal = cluster.roles.master.api.delete("/objects/volumes/db").await.text;
+        if refusal.contains("the app /shop/idle names") { Ok(()) } else { Err(refusal) }
+    })
+    .await;
     cluster.stop_after_crashes().await;
 }
 

@@ -98,6 +98,15 @@ impl ReservedRows {
         .await
     }
 
+    /// A row of a framework's store in this replica.
+    pub async fn row_of(&self, store: &str, key: &'static str) -> Result<Option<Row>, Status> {
+        let store = store.to_owned();
+        service::read_from(&self.store, move |transaction| {
+            View::open(transaction, &store, None, 0)?.row(key)
+        })
+        .await
+    }
+
     /// This replica's next transactions on such rows, and the revision up to which there are no others.
     pub async fn changes(
         &self,
