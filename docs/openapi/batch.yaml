@@ -509,6 +509,7 @@ components:
               id: {type: string}
               action: {enum: [create, update, remove]}
               diff: {type: string}
+              missing: {type: string, description: Only in previews of apps and pods}
     Fetch:
       type: object
       required: [uri]

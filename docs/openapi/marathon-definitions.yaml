@@ -628,3 +628,4 @@ Preview:
           id: {type: string}
           action: {enum: [create, update, remove]}
           diff: {type: string}
+          missing: {type: string, description: "Names a secret or config that it needs, and that doesn't exist"}

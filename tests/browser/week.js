@@ -95,7 +95,9 @@ test("an app from an image gets a variable, a secret, a volume, a domain and a c
   });
   await page.getByRole("link", { name: "Create a secret in a new tab" }).first().waitFor();
   await add("variable", { Name: "GREETING", Value: "hello" });
-  await add("secret", { Secret: "pw", "Variable, or path": "PW" });
+  await add("secret", { Secret: "unknown", "Variable, or path": "PW" });
+  await sees(page, "This won't work yet: there is no secret");
+  await fill(page.locator(".row:focus-within"), { Secret: "pw" });
   await add("port", { "Port of the image": "8080", "Published as": "8000" });
   await add("domain", { Domain: "shop.test" });
   await add("health check", { "URL path": "/", Every: "1" });
@@ -128,8 +130,9 @@ test("an app's page has its connections, its names, and both streams with search
   await looksRight(page, "week-app");
   await page.getByLabel("Search the output").fill("CARE");
   assert.match(await page.locator("#log").innerText(), /^\w+ \| careful\n$/);
+  await prints("meros exec shop/web -- sh -c 'echo rotated | tee $MESOS_SANDBOX/stdout.1'", "rotated");
   const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download output")]);
-  assert.match(readFileSync(await download.path(), "utf8"), /stdout <==[^]*started[^]*stderr <==[^]*careful/);
+  assert.match(readFileSync(await download.path(), "utf8"), /stdout <==\nrotated\n[^]*started[^]*stderr <==[^]*careful/);
 });
 
 test("a backup is made, verified and restored", async () => {

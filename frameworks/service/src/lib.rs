@@ -42,7 +42,7 @@ pub use error::SchedulerError;
 pub use flags::{ServiceFlags, StateIn};
 pub use framework::{Framework, Handler, Names, Started};
 pub use meros_access::Audience;
-pub use meros_service_core::{AwaitedClaims, Mirror};
+pub use meros_service_core::{AwaitedClaims, Mirror, missing_secret};
 pub use objects::Objects;
 pub use operator::OperatorClient;
 pub use replies::{PendingReplies, Responder};

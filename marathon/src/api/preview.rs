@@ -2,11 +2,12 @@
 //!
 //! A path of its own, because older servers would ignore a parameter and deploy the definition.
 
-use meros_api::previews::Preview;
+use meros_api::previews::{Change, Preview};
 use meros_marathon_core::apps::RunSpec;
 use meros_plugin_api::authz::Action;
 use meros_proto::labels::{FORMER_ROUTES, ROUTES};
 use meros_service::http::{ApiError, Reply, Request, render};
+use meros_service::{Mirror, missing_secret};
 use meros_web::diff;
 use serde_json::{Value, json};
 
@@ -24,15 +25,26 @@ pub(super) async fn answer(api: &Api, request: &Request, kind: &str) -> Result<R
     for id in done.plan.affected.keys() {
         api.term.gate.check(&request.caller, Action::ViewRunSpec, id.as_str())?;
     }
+    let objects = api.term.objects.clone();
     render(move || {
         let changes = done.plan.affected.iter().map(|(id, it)| {
             let [before, after] = [&it.before, &it.after].map(|spec| spec.as_deref().map(compared));
-            diff::change(id.as_str(), before.as_ref(), after.as_ref())
+            let missing = objects.read(|mirror| missing_object(mirror, it.after.as_ref()?));
+            Change { missing, ..diff::change(id.as_str(), before.as_ref(), after.as_ref()) }
         });
         let reply = Reply::ok(&Preview { changes: changes.collect() });
         Ok(changes::warn_of_lost_files(reply, &done))
     })
     .await
+}
+
+/// Without it, the tasks of `spec` would wait, or its domains would let nobody in.
+fn missing_object(mirror: &Mirror, spec: &RunSpec) -> Option<String> {
+    let namespace = mirror.table().namespace_of_role(&spec.role);
+    let mut needed = spec.needed_secrets(namespace);
+    let of_routes = spec.routes.iter().flat_map(|rule| rule.files(namespace)).flatten();
+    needed.extend(of_routes.map(|key| (key, None)));
+    missing_secret(mirror, &needed).filter(|_| !needed.is_empty())
 }
 
 /// An app or pod as differences show it: with the versions of its secrets.

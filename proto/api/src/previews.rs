@@ -25,11 +25,14 @@ pub struct Change {
     /// In the unified format. Servers always send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub diff: Option<String>,
+    /// Names a secret or config that an app or its domains need, and that doesn't exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
 }
 
 impl Change {
     pub fn new(id: &str, action: &str, diff: Option<String>) -> Self {
-        Self { id: id.to_owned(), action: action.to_owned(), diff }
+        Self { id: id.to_owned(), action: action.to_owned(), diff, missing: None }
     }
 }
 

@@ -59,12 +59,13 @@ async function check() {
   showDifference("");
   if (!answer.ok) return report(refusal(answer));
 
-  /** @type {{id: string, action: string, diff: string} | undefined} */
+  /** @type {{id: string, action: string, diff: string, missing?: string} | undefined} */
   const change = answer.body.changes[0];
   if (!editor.existing && change?.action !== "create") return report(notice("bad", "This id is in use."));
   if (editor.existing && definition.id !== editor.existing) return report(notice("bad", "The id can't be changed."));
   const warnings = answer.warning ? [notice("warn", answer.warning)] : [];
-  report(notice("good", change ? "The definition is valid." : "Nothing is changed."), ...warnings);
+  const valid = notice("good", change ? "The definition is valid." : "Nothing is changed.");
+  report(change?.missing ? notice("warn", `This won't work yet: ${change.missing}.`) : valid, ...warnings);
   if (editor.existing && change) showDifference(change.diff);
   return editor.existing ?? change?.id;
 }

@@ -86,12 +86,15 @@ async function followOne(file, signal) {
 async function followAll(file, signal) {
   const { framework = "", tasks } = source() ?? {};
   const names = new Map(tasks);
+  /** What was said of an ended task stays true. @type {string | undefined} */
+  let lasting;
   while (document.getElementById("log") && names.size) {
     const wanted = [...names.keys()].map((id) => ["task", `${positions.get(file + id)?.offset ?? 0}:${id}`]);
     const query = new URLSearchParams([["framework", framework], ["file", file], ...wanted]);
     for await (const { task, text, offset, ended, message } of pieces(`/ui/tasks/output?${query}`, signal)) {
       if (signal.aborted) return;
-      report(message);
+      if (ended) lasting ??= message;
+      report(message ?? lasting);
       if (!task) continue;
       const position = positions.get(file + task) ?? { offset: 0, rest: "" };
       const all = (position.rest + (text ?? "")).split("\n");
@@ -117,6 +120,21 @@ export async function follow() {
   if (!signal.aborted) log.classList.add("ended");
 }
 
+/**
+ * A stream's file after those that were rotated out of it, the oldest first. Empty if it is missing.
+ * @type {(id: string, framework: string, stream: string) => Promise<Blob[]>}
+ */
+async function wholeStream(id, framework, stream) {
+  const files = [];
+  for (;;) {
+    const path = files.length ? `${stream}.${files.length}` : stream;
+    const response = await request(`/ui/task/download?${new URLSearchParams({ id, framework, path })}`);
+    if (files.length && !response.ok && response.status !== 404) throw new Error(response.statusText);
+    if (!response.ok) return files.reverse();
+    files.push(await response.blob());
+  }
+}
+
 /** Saves the chosen files of all tasks as one, with all that the page has left out. */
 async function download() {
   const own = new URLSearchParams(location.search);
@@ -125,8 +143,8 @@ async function download() {
   const parts = [];
   for (const [id, name] of tasks) {
     for (const path of chosenFiles()) {
-      const response = await request(`/ui/task/download?${new URLSearchParams({ id, framework, path })}`);
-      parts.push(`==> ${name} ${path}${response.ok ? "" : " is missing"} <==\n`, await response.blob(), "\n");
+      const files = await wholeStream(id, framework, path);
+      parts.push(`==> ${name} ${path}${files.length ? "" : " is missing"} <==\n`, ...files, "\n");
     }
   }
   saveFile(`${document.querySelector("h1")?.textContent?.replace(/\W+/g, "-").replace(/^-/, "")}.log`, parts);

@@ -187,10 +187,18 @@ pub fn output() -> Html {
 /// The most tasks whose output a page shows.
 pub const OUTPUTS_MAX: usize = 20;
 
-/// The same for several tasks of `framework`, each with its id and a short name.
-pub fn outputs(framework: &str, tasks: &[(String, String)]) -> Html {
-    let source = serde_json::json!({"framework": framework, "tasks": tasks});
-    html! { div #outputs data-source=(source.to_string()) hidden[tasks.is_empty()] { (output()) } }
+/// The same for the first of several tasks of `framework`, each with its id and a short name.
+pub fn outputs(framework: &str, mut tasks: impl Iterator<Item = (String, String)>) -> Html {
+    let shown = Vec::from_iter(tasks.by_ref().take(OUTPUTS_MAX));
+    let source = serde_json::json!({"framework": framework, "tasks": shown});
+    html! {
+        div #outputs data-source=(source.to_string()) hidden[shown.is_empty()] {
+            (output())
+            @if tasks.next().is_some() {
+                p.dim { "This and the download have only " (OUTPUTS_MAX) " tasks, failed ones first. Each other task has its output on its own page." }
+            }
+        }
+    }
 }
 
 /// Where `task.js` puts the addresses of a running task's app.

@@ -131,11 +131,11 @@ pub(super) async fn show(cx: Context<'_>, id: RunId) -> Outcome<Page> {
                 agent.reason.to_string()
             ]
         });
-    let started =
-        attempts.iter().rev().filter(|it| it.started_at.is_some()).take(show::OUTPUTS_MAX);
+    let mut started = Vec::from_iter(attempts.iter().rev().filter(|it| it.started_at.is_some()));
+    started.sort_by_key(|it| it.state != AttemptState::Failed);
     let named = |it: &Attempt| (run.task_id(it).to_string(), format!("{}.{}", it.index, it.number));
-    let tasks = Vec::from_iter(started.map(named));
-    let output = id_at_master(term, cx.request).map(|it| show::outputs(&it, &tasks));
+    let tasks = started.into_iter().map(named);
+    let output = id_at_master(term, cx.request).map(|it| show::outputs(&it, tasks));
     let attempts = Table::new(
         query,
         "Attempts",

@@ -124,9 +124,8 @@ fn output(cx: &Context, app: &RunSpec, framework: &str, status: &Status) -> Html
     let failed = cx.view.failures.get(&app.id).filter(|_| is_failing).map(|it| &it.task);
     let running = cx.view.instances_of(&app.id).filter(|it| it.condition() == Condition::Running);
     let running = running.filter_map(|it| it.task.as_ref()).flat_map(|it| it.live_ids());
-    let tasks = failed.into_iter().chain(running).take(show::OUTPUTS_MAX);
-    let tasks = Vec::from_iter(tasks.map(|id| (id.to_string(), task_name(id))));
-    show::outputs(framework, &tasks)
+    let tasks = failed.into_iter().chain(running);
+    show::outputs(framework, tasks.map(|id| (id.to_string(), task_name(id))))
 }
 
 fn instances(cx: &Context, app: &RunSpec) -> Html {

@@ -24,8 +24,12 @@ pub(super) fn list(cx: &Context) -> Page {
 
 pub(super) fn table(cx: &Context) -> Table<'_> {
     let none = html! {
-        "No framework has subscribed. Start " code { "meros marathon" } " for apps, or "
-        code { "meros batch" } " for jobs."
+        @if cx.snapshot.frameworks.is_empty() {
+            "No framework has subscribed. Start " code { "meros marathon" } " for apps, or "
+            code { "meros batch" } " for jobs."
+        } @else {
+            "You have no framework of your own. Those of the cluster run your apps and jobs."
+        }
     };
     cx.table("Frameworks", &["Name", "State", "Roles", "Tasks", "Allocated", "Its pages"]).or(none)
 }

@@ -36,6 +36,9 @@ const RESPONSE_MAX: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 const TIMEOUT: Duration = growth::WAIT_MAX.saturating_add(Duration::from_secs(5));
 const CPU_SAMPLE: Duration = Duration::from_secs(1);
+const FORGOTTEN: &str =
+    "The master no longer knows every task. `meros job logs` still prints a run's output.";
+const UNREADABLE: &str = "An ended task has no files here: it never started, they are deleted, or its agent doesn't answer.";
 
 /// GET `/ui/task/output`: lines of JSON, each with the `text` from `offset` on and the next `offset`.
 ///
@@ -68,7 +71,10 @@ pub(super) fn outputs(cx: &Context) -> Response {
     let followers = Vec::from_iter(wanted.take(show::OUTPUTS_MAX).map(|(offset, id)| {
         let (id, offset, client) = (id.to_owned(), offset.parse().unwrap_or(0), client.clone());
         let found = cx.task_with_id(&id);
-        let message = found.map(|_| "You may not see this output, or an agent is absent.");
+        let message = match found {
+            Some(_) => "You may not see this output, or an agent is absent.",
+            None => FORGOTTEN,
+        };
         let sandbox = Sandbox::of(cx, found, Action::AccessSandbox).ok();
         let sandbox = sandbox.map(|it| Sandbox { tail_bytes: SHORT_TAIL_BYTES, ..it });
         async move {
@@ -234,7 +240,9 @@ impl Sandbox {
         loop {
             let (mut piece, pause) = match self.piece(file, offset).await {
                 Ok(piece) => (piece, PIECE_PAUSE),
-                Err(_) if self.has_ended => (json!({"ended": true}), Duration::ZERO),
+                Err(_) if self.has_ended => {
+                    (json!({"ended": true, "message": UNREADABLE}), Duration::ZERO)
+                }
                 Err(_) => {
                     (json!({"message": "An agent doesn't show its task's output."}), RETRY_PAUSE)
                 }
