@@ -65,6 +65,18 @@ class Writers(Hosts):
             self.assertIn("/shop/cache loses what it has written to a VOLUME", self.member(stateless))
             self.start_two_at_once_on_an_empty_volume()
             self.name_one_folder_twice()
+            self.reach_a_servers_folder_by_other_names()
+
+    def reach_a_servers_folder_by_other_names(self) -> None:
+        self.one.run("mkdir -m 777 /var/lib/cache-data && ln -s cache-data /var/lib/cache-link")
+        server = f"{QUICK} --entrypoint redis-server redis"
+        meros(self.one, f"app run --name direct -v /var/lib/cache-data:/data {server}")
+        meros(self.one, "volume create bound --opt type=none --opt o=bind --opt device=/var/lib/cache-data")
+        for name, source in (("linked", "/var/lib/cache-link"), ("bound", "bound")):
+            meros(self.one, f"app run --name {name} -v {source}:/data --detach {server}")
+            self.shows(f"why {name}", "where redis-server (process")
+        job = "job run --name same -v /var/lib/cache-data:/data --image redis -- redis-server"
+        self.fails(job, "where redis-server (process")
 
     def name_one_folder_twice(self) -> None:
         self.one.run("mkdir -m 777 /var/lib/folder")

@@ -127,6 +127,7 @@ impl TaskSpec {
                 && (info.command.as_ref().is_some_and(brings_along)
                     || has_own_secrets(&info)
                     || has_volumes(info.container.as_deref())
+                    || has_host_path(info.container.as_deref())
                     || has_plugins
                     || has_gpus
                     || has_files
@@ -325,6 +326,19 @@ fn has_own_secrets(info: &v1::TaskInfo) -> bool {
 
 fn has_volumes(container: Option<&v1::ContainerInfo>) -> bool {
     container.iter().flat_map(|it| &it.volumes).any(meros_volumes::is_reference)
+}
+
+/// A database's server may already work in a writable one.
+fn has_host_path(container: Option<&v1::ContainerInfo>) -> bool {
+    let mut volumes = container.iter().flat_map(|it| &it.volumes);
+    volumes.any(|volume| writable_host_path(volume).is_some())
+}
+
+/// The path of the host that a volume gives to its container, unless that is read-only or in the sandbox.
+pub fn writable_host_path(volume: &v1::Volume) -> Option<&str> {
+    let of_source = || volume.source.as_ref()?.host_path.as_ref()?.path.as_deref();
+    let path = volume.host_path.as_deref().or_else(of_source)?;
+    (volume.mode() == v1::volume::Mode::Rw && path.starts_with('/')).then_some(path)
 }
 
 /// What of an executor's status the core only passes on.

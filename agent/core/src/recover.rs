@@ -5,6 +5,7 @@
 use meros_proto::ids::FrameworkId;
 use meros_proto::task_state::is_terminal;
 use meros_proto::time::Mono;
+use meros_proto::v1::TaskState;
 
 use crate::dispatch::{Agent, Config};
 use crate::operations::Ended;
@@ -93,6 +94,11 @@ impl Agent {
                 if let Some(task) = self.tasks.get_mut(&task) {
                     if ends {
                         task.phase = Phase::Ended;
+                    } else if let (Phase::Preparing, TaskState::TaskRunning) =
+                        (task.phase, update.status.state)
+                    {
+                        // Release 0.4.0 has started tasks with host paths without a preparation.
+                        task.phase = Phase::Launching;
                     }
                     task.updates.push(update);
                 }

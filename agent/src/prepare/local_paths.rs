@@ -1,6 +1,7 @@
-//! Refuses a task whose database is in a host path that other hosts have too, while another instance uses that path.
+//! Refuses a task that would be the second writer of a database in a host path.
 //!
-//! Its framework knows of the other instance, and only the agent knows the file system.
+//! A server on this host is found among its processes. Of one on another host only the framework knows, which then
+//! labels the task; the agent knows whether both hosts have the same file system there.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -9,6 +10,9 @@ use std::path::Path;
 use futures_util::future::BoxFuture;
 use meros_agent_base::sandbox::look::aside;
 use meros_agent_containers::additions::Additions;
+use meros_agent_containers::containerizer::LaunchSpec;
+use meros_agent_core::messages::writable_host_path;
+use meros_agent_storage::volumes::Newcomer;
 use meros_proto::labels::{LOCAL_PATH, STATELESS};
 use meros_proto::mount_table::FileSystem;
 use tokio_util::sync::CancellationToken;
@@ -25,15 +29,30 @@ impl Hook for LocalPaths {
         stop: &'a CancellationToken,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            for label in job.spec.labels.iter().filter(|label| label.key() == LOCAL_PATH) {
-                let path = label.value().to_owned();
-                // The server of a network file system may hang.
-                let checked = stop.run_until_cancelled(aside("host paths", move || check(&path)));
-                checked.await.ok_or("it was killed")?.ok_or("no thread could be started")??;
+            let labels = job.spec.labels.iter().filter(|label| label.key() == LOCAL_PATH);
+            let paths = Vec::from_iter(labels.map(|label| label.value().to_owned()));
+            let newcomers = Vec::from_iter(newcomers(&job.spec));
+            if paths.is_empty() && newcomers.is_empty() {
+                return Ok(());
             }
-            Ok(())
+            // The server of a network file system may hang.
+            let checking = aside("host paths", move || {
+                paths.iter().try_for_each(|path| check(path))?;
+                newcomers
+                    .iter()
+                    .try_for_each(|it| it.check_files().and_then(|()| it.check_servers()))
+            });
+            let checked = stop.run_until_cancelled(checking).await;
+            checked.ok_or("it was killed")?.ok_or("no thread could be started")?
         })
     }
+}
+
+fn newcomers(spec: &LaunchSpec) -> impl Iterator<Item = Newcomer> {
+    let volumes = spec.info.iter().flat_map(|info| &info.volumes);
+    volumes.filter_map(|volume| {
+        Newcomer::of(spec, Path::new(writable_host_path(volume)?), volume.container_path())
+    })
 }
 
 /// Blocks. A path that doesn't exist yet will be in the file system of the folder above it.

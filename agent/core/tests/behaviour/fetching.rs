@@ -2,6 +2,7 @@
 
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Found, FromMaster, Input};
+use meros_agent_core::record::Record;
 use meros_proto::v1;
 use meros_proto::v1::TaskState::{self, *};
 use meros_proto::v1::task_status::Reason;
@@ -76,6 +77,28 @@ fn an_agent_that_died_fetches_again_what_was_not_started() {
     let mut rebooted = Bench::replayed(bench.log);
     rebooted.begin("boot-2", Vec::new());
     assert!(rebooted.fetches().is_empty());
+}
+
+#[test]
+fn a_task_with_a_host_path_is_checked_first_and_one_of_the_previous_release_never_starts_twice() {
+    let volume = v1::Volume {
+        mode: Some(v1::volume::Mode::Rw.into()),
+        container_path: Some("data".to_owned()),
+        host_path: Some("/srv/data".to_owned()),
+        ..v1::Volume::default()
+    };
+    let r#type = Some(v1::container_info::Type::Mesos.into());
+    let container = v1::ContainerInfo { r#type, volumes: vec![volume], ..Default::default() };
+    let mut bench = Bench::registered();
+    bench.run(v1::TaskInfo { container: Some(Box::new(container)), ..task("t") });
+    let container = bench.fetches().remove(0);
+    bench.fetched(&container);
+    bench.start(&container);
+    bench.log.retain(|record| !matches!(record, Record::Prepared(_)));
+    let mut next = Bench::restarted(bench.log);
+    assert!(next.fetches().is_empty());
+    next.register(1);
+    assert_eq!(states_and_reasons(&mut next).last().map(|end| end.0), Some(TaskGone));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meros_agent_containers::additions::Mount;
 use meros_agent_containers::containerizer::{Flags, LaunchSpec};
-use meros_images::Seed;
+use meros_images::{Seed, owner};
 use meros_link::volumes::confirmation::Step;
 use meros_link::volumes::{Claim, Claimed, Created};
 use meros_proto::ids::ContainerId;
@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::drivers::{Creation, Scope};
 use super::folder::{Name, Record};
 use super::owners::{self, Shift};
+use super::servers::Newcomer;
 use super::state::{Opened, Slot, Volumes};
 use super::writers::writer_of;
 
@@ -80,6 +81,8 @@ impl Volumes {
             let admitted = stop.run_until_cancelled(self.admit_writer(&spec.container, &mount));
             let admitted = admitted.await.ok_or("it was killed")?;
             admitted.map_err(|why| format!("volume '{}': {why}", mount.volume.1))?;
+            let checked = stop.run_until_cancelled(self.check_server(spec, &mount));
+            checked.await.ok_or("it was killed")??;
             mounts.push(mount);
         }
         lock(&self.uses).served.insert(spec.container.clone());
@@ -87,6 +90,20 @@ impl Volumes {
         let written =
             self.folder.run(move |it| it.write_container(&container, &mounts).map(|()| mounts));
         written.await.map_err(|why| format!("record its volumes: {why}"))
+    }
+
+    async fn check_server(&self, spec: &LaunchSpec, mount: &Mount) -> Result<(), String> {
+        let newcomer = Newcomer::of(spec, &mount.source, &mount.container_path);
+        let Some(newcomer) = newcomer.filter(|_| !mount.read_only) else { return Ok(()) };
+        // The volume's mode decides about its own writers.
+        let may_have_others =
+            mount.is_host_path && !self.writers.has_others(&spec.container, &mount.volume);
+        let check = move || {
+            newcomer.check_files()?;
+            if may_have_others { newcomer.check_servers() } else { Ok(()) }
+        };
+        let checked = self.folder.run(move |_| owner::act(|| Ok(check()))).await.flatten();
+        checked.map_err(|why| format!("volume '{}': {why}", mount.volume.1))
     }
 
     pub(super) async fn open_for(self: Arc<Self>, wish: Wish) -> Result<Opened, String> {

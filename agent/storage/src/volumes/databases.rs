@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use meros_volumes::database_with_files;
 
@@ -13,13 +13,18 @@ const DIRECTORIES_MAX: usize = 128;
 /// Of one directory.
 const ENTRIES_MAX: usize = 256;
 
+pub(super) struct Database {
+    pub(super) name: &'static str,
+    pub(super) directory: PathBuf,
+}
+
 /// The search doesn't descend into links, which a task may have pointed anywhere on the host.
-pub(super) fn find_database(volume: &Path) -> Option<&'static str> {
+pub(super) fn find_database(volume: &Path) -> Option<Database> {
     let (mut open, mut seen) = (VecDeque::from([(volume.to_owned(), 0)]), 1);
     while let Some((directory, depth)) = open.pop_front() {
         let found = database_with_files(|file| directory.join(file).symlink_metadata().is_ok());
-        if found.is_some() {
-            return found;
+        if let Some(name) = found {
+            return Some(Database { name, directory });
         }
         if depth == DEPTH_MAX {
             continue;
@@ -55,9 +60,9 @@ mod tests {
                 fs::create_dir_all(file.parent().unwrap()).unwrap();
                 fs::write(file, "").unwrap();
             }
-            assert_eq!(find_database(volume.path()), expected, "{files}");
+            assert_eq!(find_database(volume.path()).map(|it| it.name), expected, "{files}");
             std::os::unix::fs::symlink(volume.path(), other.path().join("link")).unwrap();
-            assert_eq!(find_database(other.path()), None, "{files}");
+            assert!(find_database(other.path()).is_none(), "{files}");
         }
     }
 }

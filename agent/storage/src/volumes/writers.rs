@@ -15,7 +15,7 @@ use meros_link::volumes::{WriterNews, WriterVerdict};
 use meros_proto::ids::ContainerId;
 use meros_proto::labels::APP;
 use meros_runtime::sync::lock;
-use meros_volumes::{Writer, WriterReport, expected_database};
+use meros_volumes::{Writer, WriterReport, expected_database, is_server};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -30,6 +30,8 @@ use super::state::Volumes;
 const RELEASE_WAIT: Duration = Duration::from_secs(2);
 /// The time that the first writer of a new volume has to create a database's files, before its twins start.
 const HEAD_START: Duration = Duration::from_secs(5);
+/// The same for the image of a database's server, whose settings may name any directory.
+const SERVERS_HEAD_START: Duration = Duration::from_secs(60);
 /// How often a twin looks for those files meanwhile.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// The files are searched once more this long after the first writer's admission.
@@ -68,7 +70,7 @@ struct Written {
 enum Age {
     /// Its container is being prepared, or nobody has looked since.
     New,
-    HeadStartUntil(Instant),
+    HeadStartSince(Instant),
     Old,
 }
 
@@ -87,14 +89,17 @@ pub(super) fn writer_of(spec: &LaunchSpec, path: &str) -> Writer {
     });
     let image = image.map(Writer::repository_of).unwrap_or_default();
     let app = spec.labels.iter().find(|label| label.key() == APP);
-    let arguments = spec.command.arguments.iter().map(String::as_str);
-    let command = Vec::from_iter([spec.command.value()].into_iter().chain(arguments));
     Writer {
         app: app.map(|label| label.value().to_owned()).unwrap_or_default(),
-        expects: expected_database(&image, path, &spec.env, &command).map(str::to_owned),
+        expects: expected_database(&image, path, &spec.env, &command_of(spec)).map(str::to_owned),
         image,
         ..unknown_writer(&spec.container, path)
     }
+}
+
+pub(super) fn command_of(spec: &LaunchSpec) -> Vec<&str> {
+    let arguments = spec.command.arguments.iter().map(String::as_str);
+    Vec::from_iter([spec.command.value()].into_iter().chain(arguments))
 }
 
 fn unknown_writer(container: &ContainerId, path: &str) -> Writer {
@@ -113,6 +118,15 @@ impl Writers {
             }
         }
         Self { ledger: Mutex::new(ledger), ..Self::default() }
+    }
+
+    /// Whether a container other than this one writes to a volume.
+    pub(super) fn has_others(&self, container: &ContainerId, name: &Name) -> bool {
+        let ledger = lock(&self.ledger);
+        ledger
+            .by_volume
+            .get(name)
+            .is_some_and(|it| it.writers.iter().any(|(id, _)| id != container))
     }
 
     /// A container has ended, or won't start.
@@ -168,7 +182,7 @@ impl Ledger {
             && matches!(written.age, Age::New)
             && !contents.is_absent
         {
-            written.age = Age::HeadStartUntil(Instant::now() + HEAD_START);
+            written.age = Age::HeadStartSince(Instant::now());
         }
     }
 
@@ -182,10 +196,11 @@ impl Ledger {
 
     /// Whether `candidate` has to wait for the end of a twin's head start.
     fn postpones(&self, name: &Name, candidate: &Writer) -> bool {
+        let head_start = if is_server(&candidate.image) { SERVERS_HEAD_START } else { HEAD_START };
         self.by_volume.get(name).is_some_and(|written| {
             let is_young = match written.age {
                 Age::New => true,
-                Age::HeadStartUntil(end) => Instant::now() < end,
+                Age::HeadStartSince(start) => start.elapsed() < head_start,
                 Age::Old => false,
             };
             is_young && written.writers.iter().any(|(_, writer)| writer.is_twin_of(candidate))
@@ -316,7 +331,11 @@ impl Volumes {
             let is_absent = source.try_exists().is_ok_and(|exists| !exists);
             owner::act(|| {
                 let is_empty = source.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-                Ok(Contents { database: find_database(&source), is_absent, is_empty })
+                Ok(Contents {
+                    database: find_database(&source).map(|it| it.name),
+                    is_absent,
+                    is_empty,
+                })
             })
         });
         timeout(LOOK_WAIT_MAX, look).await.map_err(|_| "its file system doesn't answer")?

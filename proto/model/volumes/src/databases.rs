@@ -88,13 +88,20 @@ pub fn database_with_files(has_file: impl Fn(&str) -> bool) -> Option<&'static s
     ALL.iter().find(|signs| signs.files.iter().any(|file| has_file(file))).map(|signs| signs.name)
 }
 
+/// The database whose server is in an image repository, or is a program, of this name.
+fn server_of(name: &str) -> Option<&'static str> {
+    let name = name.rsplit('/').next()?.trim_end_matches(|it: char| it.is_ascii_digit());
+    ALL.iter().find(|signs| signs.option.0.contains(&name)).map(|signs| signs.name)
+}
+
+/// Whether an image repository has the server of a database.
+pub fn is_server(repository: &str) -> bool {
+    server_of(repository).is_some()
+}
+
 /// Whether two image repositories are the same, or have the same database's server, as `postgres` and `bitnami/postgresql`.
 pub fn is_same_server(one: &str, other: &str) -> bool {
-    let server = |repository: &str| {
-        let image = repository.rsplit('/').next()?.trim_end_matches(|it: char| it.is_ascii_digit());
-        ALL.iter().position(|signs| signs.option.0.contains(&image))
-    };
-    one == other || server(one).is_some_and(|found| server(other) == Some(found))
+    one == other || server_of(one).is_some_and(|found| server_of(other) == Some(found))
 }
 
 /// The data directory that a container's command line gives to a database, or else one of its variables.

@@ -19,7 +19,9 @@ mod workspace;
 mod writers;
 
 pub use copies::{Conflict, DiskCopy, Found, History};
-pub use databases::{database_with_files, expected_database, is_same_server, named_data_directory};
+pub use databases::{
+    database_with_files, expected_database, is_same_server, is_server, named_data_directory,
+};
 pub use identity::accept_command;
 pub use ledger::{
     Cause, CopyOrder, Discarded, Ledger, Named, Refusal, Removal, Report, TRASH_SECONDS,

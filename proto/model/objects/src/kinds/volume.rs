@@ -11,7 +11,7 @@ use crate::{Key, Kind, Object, Spec, Table};
 pub use meros_volumes::csi;
 pub use meros_volumes::{
     Mode, Writer, WriterReport, Writing, accept_command, expected_database, is_same_server,
-    named_data_directory,
+    is_server, named_data_directory,
 };
 
 impl Spec for Volume {
