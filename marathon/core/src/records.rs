@@ -18,7 +18,7 @@ use crate::path_id::PathId;
 use crate::reconciler::Revisions;
 use crate::version::Version;
 use crate::view::TaskFailure;
-use crate::volumes::Release;
+use crate::volumes::{LeftPaths, Release};
 
 pub(crate) mod instance_body;
 mod plan_body;
@@ -48,6 +48,8 @@ pub enum Record {
     InstanceGone(Arc<Instance>),
     /// An instance's volumes are to be destroyed, or that is done.
     Release(InstanceId, Option<Release>),
+    /// An instance of a removed app has left data on its host, or that is forgotten.
+    LeftPaths(InstanceId, Option<LeftPaths>),
     /// What a change of the root replaced.
     Undo(Arc<Undo>),
     /// That is no longer kept.

@@ -80,6 +80,7 @@ impl Marathon {
                     Arc::make_mut(history).insert(spec.version, spec);
                 }
                 Stored::Release(id, release) => marathon.releases.add(id, release),
+                Stored::LeftPaths(id, left) => drop(marathon.left_paths.insert(id, left)),
                 Stored::Undo(undo) => {
                     drop(Arc::make_mut(&mut marathon.root_history).push(undo, usize::MAX));
                 }

@@ -43,6 +43,7 @@ use crate::secrets::SecretUse;
 use crate::timers::Timers;
 use crate::version::{Version, Versions};
 use crate::view::{TaskFailure, VersionsOfApp, View};
+use crate::volumes::left_paths::AllLeftPaths;
 use crate::volumes::{KeepOrders, NamedVolumes, Overdue, Releases, Returning};
 
 /// The records and effects of a batch.
@@ -69,6 +70,7 @@ pub struct Marathon {
     pub(crate) instances: Registry,
     pub(crate) kills: Kills,
     pub(crate) releases: Releases,
+    pub(crate) left_paths: AllLeftPaths,
     pub(crate) overdue: Overdue,
     pub(crate) named: NamedVolumes,
     pub(crate) volume_facts: VolumeFacts<PathId>,
@@ -141,6 +143,7 @@ impl Marathon {
             instances: Registry::default(),
             kills: Kills::default(),
             releases: Releases::default(),
+            left_paths: AllLeftPaths::new(),
             overdue: Overdue::default(),
             named: NamedVolumes::default(),
             volume_facts: VolumeFacts::default(),

@@ -270,7 +270,7 @@ fn misfit(item: &QueueItem, reason: NoMatch) -> Misfit {
         }
         NoMatch::UnfulfilledConstraint => Misfit::Constraints,
         NoMatch::NoCorrespondingReservationFound
-            if has(|it| matches!(it, Blocker::NamedVolume { .. })) =>
+            if has(|it| matches!(it, Blocker::NamedVolume { .. } | Blocker::Volume { .. })) =>
         {
             Misfit::Volume
         }

@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use meros_objects::kinds::volume::{
-    SentFiles, Writer, expected_database, is_same_server, named_data_directory,
+    SentFiles, Writer, expected_database, is_same_server, is_server, named_data_directory,
 };
 use meros_placement::{Constraint, Operator};
 use meros_proto::labels::{FILES, STATELESS};
 
 use super::RunSpec;
-use super::mounts::plain;
+use super::mounts::{HostMount, plain};
 
 /// Nothing below these has to last, in a container or on a host.
 const SCRATCH: [&str; 6] = ["/tmp", "/run", "/var/run", "/var/tmp", "/var/log", "/var/cache"];
@@ -28,8 +28,6 @@ const OF_SYSTEM: [&str; 11] = [
     "/usr",
     "/var/lib/docker",
 ];
-/// The last parts of the names of images whose `VOLUME`s hold a database.
-const DATABASE_IMAGES: [&str; 6] = ["postgres", "mysql", "mariadb", "mongo", "redis", "valkey"];
 
 /// Whether a path is for temporary files, logs or caches.
 pub(crate) fn is_scratch(path: &str) -> bool {
@@ -64,9 +62,16 @@ impl RunSpec {
 
     /// Where its containers have the writable host paths that may hold data.
     pub(crate) fn host_data(&self) -> impl Iterator<Item = String> {
-        let lasting =
-            self.host_mounts().filter(|mount| may_hold_data(&mount.source.to_string_lossy()));
-        lasting.map(|mount| mount.target)
+        self.lasting_host_mounts().map(|mount| mount.target)
+    }
+
+    /// The same paths on the host.
+    pub(crate) fn host_paths(&self) -> impl Iterator<Item = PathBuf> {
+        self.lasting_host_mounts().map(|mount| plain(&mount.source))
+    }
+
+    fn lasting_host_mounts(&self) -> impl Iterator<Item = HostMount> {
+        self.host_mounts().filter(|mount| may_hold_data(&mount.source.to_string_lossy()))
     }
 
     /// The host paths in which it is expected to keep a database.
@@ -132,9 +137,7 @@ impl RunSpec {
 
     /// Whether the name of one of its images is that of a database.
     pub(crate) fn has_database_image(&self) -> bool {
-        self.tasks().filter_map(Self::repository).any(|repository| {
-            DATABASE_IMAGES.contains(&repository.rsplit('/').next().unwrap_or_default())
-        })
+        self.tasks().filter_map(Self::repository).any(|repository| is_server(&repository))
     }
 
     fn repository(&self) -> Option<String> {

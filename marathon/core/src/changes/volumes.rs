@@ -1,6 +1,7 @@
 //! What a change of the root means for the data of its apps.
 
 mod databases;
+mod layouts;
 pub(super) mod state;
 
 use meros_proto::ids::AgentId;

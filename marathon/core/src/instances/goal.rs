@@ -16,7 +16,7 @@ use crate::path_id::PathId;
 use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
-use crate::volumes::state;
+use crate::volumes::{left_paths, state};
 
 /// From this many launches or kills on, states that a new leader can find out again aren't stored.
 pub(super) const BULK_MIN: u64 = 200;
@@ -44,6 +44,7 @@ impl Marathon {
         };
         for _ in 0..self.admit_instances(spec, count) {
             let instance = Instance { slot: slots.next(), ..self.new_instance(now, spec) };
+            let instance = left_paths::inherit(self, instance, out);
             match count as u64 >= BULK_MIN
                 && instance.slot.is_none()
                 && !instance.is_kept_when_stopped()

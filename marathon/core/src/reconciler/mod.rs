@@ -61,6 +61,7 @@ use crate::records::Record;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
 use crate::version::Version;
+use crate::volumes::left_paths;
 
 /// A round retires the instances of removed apps until it has enough for so many chunks of kills. The other apps
 /// follow after the pause, so that requests are answered while a huge group is removed.
@@ -105,6 +106,7 @@ impl Marathon {
 
     /// Stops all instances of a removed app, and keeps their data. Returns whether none runs.
     pub(crate) fn stop_all(&mut self, now: Now, app: &PathId, out: &mut Out) -> bool {
+        left_paths::remember(self, now, app, out);
         if self.instances.tally(app, ..).wanted > 0 {
             if self.kills.removed_in_round / REMOVED_CHUNKS_MAX >= self.config.max_kills.max(1) {
                 self.timers.set(Timer::Review(app.clone()), now.mono + REMOVAL_PAUSE);
@@ -125,6 +127,7 @@ impl Marathon {
         if self.next_to_remove(app).is_some() && !self.stop_all(now, app, out) {
             return;
         }
+        left_paths::remember(self, now, app, out);
         self.decommission_all(now, app, out);
         if !self.instances.has_any(app) && self.history.contains_key(app) {
             Arc::make_mut(&mut self.reconciler.rollbacks).remove(app);

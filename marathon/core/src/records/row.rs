@@ -39,7 +39,7 @@ use crate::reconciler::Revisions;
 use crate::reserves::FAILURE_BYTES_MAX;
 use crate::version::Version;
 use crate::view::TaskFailure;
-use crate::volumes::Release;
+use crate::volumes::{LeftPaths, Release};
 
 /// The format of most rows.
 const FIRST: u32 = 1;
@@ -86,6 +86,7 @@ pub(crate) enum Stored {
     Deployment(Arc<Plan>),
     Failure(Arc<TaskFailure>),
     Release(InstanceId, Release),
+    LeftPaths(InstanceId, LeftPaths),
     Undo(Arc<Undo>),
 }
 
@@ -108,6 +109,8 @@ pub(super) fn encode(record: &Record) -> Row {
         Record::UndoGone(undo) => delete(undo_key(undo)),
         Record::Release(id, Some(release)) => put(format!("release:{id}"), release),
         Record::Release(id, None) => delete(format!("release:{id}")),
+        Record::LeftPaths(id, Some(left)) => put(format!("left:{id}"), left),
+        Record::LeftPaths(id, None) => delete(format!("left:{id}")),
         Record::Current(app, version, revisions, restarts) => {
             let restarts = restarts.as_deref().map(RestartsBody::of);
             let row =
@@ -180,6 +183,7 @@ fn needs_format_4(spec: &RunSpec) -> bool {
 pub(crate) fn decode(key: &str, value: &[u8]) -> Result<Stored, BadRow> {
     let (kind, name) = key.split_once(':').unwrap_or((key, ""));
     let malformed = |why: String| BadRow::Malformed { key: key.into(), why };
+    let instance_id = || InstanceId::parse(name).ok_or_else(|| malformed("no instance id".into()));
     Ok(match kind {
         "framework" => {
             let text: String = body(key, value)?;
@@ -199,12 +203,10 @@ pub(crate) fn decode(key: &str, value: &[u8]) -> Result<Stored, BadRow> {
             Stored::Current(app, version, revisions, restarts)
         }
         "app" => Stored::App(body(key, value)?),
-        "release" => Stored::Release(
-            InstanceId::parse(name).ok_or_else(|| malformed("no instance id".into()))?,
-            body(key, value)?,
-        ),
+        "release" => Stored::Release(instance_id()?, body(key, value)?),
+        "left" => Stored::LeftPaths(instance_id()?, body(key, value)?),
         "instance" | "resident" => {
-            let id = InstanceId::parse(name).ok_or_else(|| malformed("no instance id".into()))?;
+            let id = instance_id()?;
             let stored: InstanceBody = body(key, value)?;
             Stored::Instance(
                 stored.read(id).map(Box::new).map_err(|error| malformed(error.to_string()))?,

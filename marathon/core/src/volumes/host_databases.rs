@@ -4,7 +4,7 @@
 //! which only their agents know. So a task that has a rival is labelled, and its agent checks the file system.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meros_proto::labels::LOCAL_PATH;
@@ -58,7 +58,8 @@ pub(crate) fn excluded_hosts<'a>(
             _ => "an app of another namespace".to_owned(),
         };
         Some(format!(
-            "no further instance can run on {host}, where {owner} has a database in {}",
+            "no further instance can run on {host}, where {owner} has a database in {}: \
+             give each database its own path, or remove the other",
             path.display()
         ))
     })
@@ -74,12 +75,17 @@ fn rivals<'a>(
     apps.flat_map(|app| marathon.instances.of(app)).filter(|instance| host_of(instance).is_some())
 }
 
-fn host_of(instance: &Instance) -> Option<&str> {
+pub(super) fn host_of(instance: &Instance) -> Option<&str> {
     let agent = instance.task.as_ref().map(|task| &task.agent).or(instance.state_host.as_ref())?;
     Some(&agent.hostname)
 }
 
 /// The host paths in which both keep a database.
 pub(crate) fn common_paths(one: &RunSpec, other: &RunSpec) -> impl Iterator<Item = PathBuf> {
-    one.host_databases().filter(|path| other.host_databases().any(|theirs| theirs == *path))
+    one.host_databases().filter(|own| other.host_databases().any(|theirs| overlap(own, &theirs)))
+}
+
+/// Without a named data directory, a database may be anywhere within its mount.
+pub(super) fn overlap(one: &Path, other: &Path) -> bool {
+    one.starts_with(other) || other.starts_with(one)
 }

@@ -10,12 +10,14 @@
 //! because a restored backup may just have forgotten them. An [`Adoption`] takes them back.
 //!
 //! The volumes of the cluster belong to no instance, and Marathon never destroys one: see `named`,
-//! `remembered` and `writers`. For data in an image's `VOLUME` or in a host path, see `state` and `host_databases`.
+//! `remembered` and `writers`. For data in an image's `VOLUME` or in a host path, see `state`, `host_databases`
+//! and `left_paths`.
 
 mod adoption;
 mod disks;
 pub(crate) mod host_databases;
 mod keep_orders;
+pub(crate) mod left_paths;
 mod named;
 mod of_images;
 mod operations;
@@ -29,6 +31,7 @@ mod writers;
 
 pub use adoption::Adoption;
 pub(crate) use keep_orders::KeepOrders;
+pub use left_paths::LeftPaths;
 pub(crate) use named::NamedVolumes;
 pub use of_images::ImageHome;
 pub(crate) use of_images::Returning;

@@ -1,9 +1,11 @@
 //! Refuses the changes after which a database would start empty although nobody has asked for that.
 //!
-//! To take a database's volume or host path away is to ask for it. To keep the mount and look elsewhere is not.
+//! To take a database's volume or host path away is to ask for it. To look elsewhere, or to put something empty in its
+//! place, is not.
 
 use std::path::{Path, PathBuf};
 
+use super::layouts::{keeps_data_at, leaves_unused, moved_working_directory, named_directory};
 use crate::apps::{RunSpec, Source, Store};
 use crate::changes::Draft;
 use crate::output::{ChangeError, EmptyStart, Violation};
@@ -11,20 +13,21 @@ use crate::state::Marathon;
 use crate::volumes::host_databases::{common_paths, twins};
 use crate::volumes::state;
 
-/// From this release on, PostgreSQL's image has another `VOLUME`.
-const POSTGRES_WITH_NEW_VOLUME: u32 = 18;
-
 /// Undoing a deployment is always possible.
 pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeError> {
     let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
     let mut faults = put.filter(|_| draft.undoes.is_none()).filter_map(|new| {
         let Some(old) = marathon.root.apps.get(&new.id) else {
-            return Some(Violation::new("/constraints", left_on_host(marathon, new)?));
+            let left = left_on_host(marathon, new).map(|why| Violation::new("/constraints", why));
+            return left.or_else(|| Some(Violation::new("/", beside_mount(new)?)));
         };
         let is_rollback = draft.is_restore || draft.restores_group;
-        let left = is_rollback.then(|| left_by_rollback(marathon, old, new)).flatten();
-        let why = left.or_else(|| missed(marathon, old, new));
-        Some(Violation::new("/", why.or_else(|| left_in_volume(marathon, old, new))?))
+        let why = (is_rollback.then(|| left_by_rollback(marathon, old, new)).flatten())
+            .or_else(|| missed(marathon, old, new))
+            .or_else(|| missed_by_image(marathon, old, new))
+            .or_else(|| replaced_host_path(marathon, old, new))
+            .or_else(|| beside_mount(new).filter(|_| beside_mount(old).is_none()));
+        Some(Violation::new("/", why?))
     });
     faults.next().map_or(Ok(()), |fault| Err(ChangeError::Invalid(vec![fault])))
 }
@@ -42,6 +45,62 @@ fn left_on_host(marathon: &Marathon, new: &RunSpec) -> Option<String> {
              To take it over, constrain {app} to that host (node.hostname=={host}), and remove {twin}. For a \
              database of its own, give it another path, or constrain it to other hosts"
         ))
+    })
+}
+
+/// A server has a mount at a usual data directory, and would keep its database outside of all its mounts.
+fn beside_mount(spec: &RunSpec) -> Option<String> {
+    if !spec.has_database_image() || spec.is_stateless() {
+        return None;
+    }
+    let stores = spec.stores();
+    let is_meant = |store: &&Store| {
+        store.source != Source::Other && spec.has_database_at(&store.path.to_string_lossy())
+    };
+    let mut meant = stores.iter().filter(is_meant).map(|store| &store.path);
+    let (app, mount) = (&spec.id, meant.clone().next()?.display());
+    match spec.data_directory() {
+        Some(named) => place(&stores, &named).0.is_none().then(|| {
+            format!(
+                "{app} would keep its database in {}, and not in its mount at {mount}. Move the mount there, \
+                 or take that setting away",
+                named.display()
+            )
+        }),
+        None => meant.all(|path| leaves_unused(spec, path)).then(|| {
+            format!(
+                "the image of {app} keeps no database at {mount}, so that mount would stay empty. From \
+                 postgres:18 on it belongs at /var/lib/postgresql, and for Bitnami's images below /bitnami"
+            )
+        }),
+    }
+}
+
+/// Another host path, or a volume without data, would take the place of the database of a running app.
+fn replaced_host_path(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
+    if old.instances == 0 || !old.has_host_database() {
+        return None;
+    }
+    let (before, after, directory) = (old.stores(), new.stores(), directory_of(marathon, old)?);
+    let (Some(source @ Source::Host(path)), _) = place(&before, &directory) else { return None };
+    let first = new.ordered.is_some().then_some(0);
+    let is_filled = |name: &String| {
+        let mut same = new.named_volumes().filter(|volume| volume.name == *name);
+        same.any(|it| {
+            marathon.volume_facts.has_data(marathon.namespace_of(new), &it.name_for(first))
+        })
+    };
+    let is_replaced = match place(&after, &directory).0? {
+        Source::Named(name) => !is_filled(name),
+        other => other != source,
+    };
+    (is_replaced && has_files(marathon, old, new, &directory)).then(|| {
+        format!(
+            "{app} would start without its database, which is in {}. Run `meros app suspend {app}`, copy the \
+             files or import them with `meros volume import`, and then make this change",
+            path.display(),
+            app = new.id
+        )
     })
 }
 
@@ -70,20 +129,16 @@ fn left_by_rollback(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option
     })
 }
 
-/// The same image would no longer find its files. Another one may look elsewhere, as postgres:18 does.
+/// The same server would no longer find its files. For another image, the mount may have to move.
 fn missed(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
-    let is_suspended = old.instances == 0 && new.instances == 0;
-    if is_suspended || !old.config_differs(new) || !images(old).eq(images(new)) {
+    if is_suspended(old, new) || !old.config_differs(new) || !old.shares_image_with(new) {
         return None;
     }
     let (before, after, directory) = (old.stores(), new.stores(), directory_of(marathon, old)?);
+    if keeps_data_at(old, &directory) != keeps_data_at(new, &directory) {
+        return None;
+    }
     let (source, within) = place(&before, &directory);
-    let has_files = match source {
-        Some(Source::Named(name)) => has_database(marathon, old, name),
-        Some(Source::Host(_)) => state::has_any(marathon, &old.id) && !new.is_stateless(),
-        Some(Source::Other) => false,
-        None => is_in_image_volume(marathon, new, &directory),
-    };
     let next = next_directory(marathon, old, new, &directory);
     let is_missed = match (source, &next) {
         (None, next) => next.as_ref() != Some(&directory),
@@ -94,7 +149,7 @@ fn missed(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
                 || parts(&after, next).any(|part| parts(&before, &directory).all(|it| it != part))
         }
     };
-    (has_files && is_missed).then(|| {
+    (is_missed && has_files(marathon, old, new, &directory)).then(|| {
         format!(
             "{app} would start without the files of its database, which it has at {}: they would be hidden, \
              or it would look elsewhere. If you move them yourself, run `meros app suspend {app}` first, \
@@ -105,34 +160,52 @@ fn missed(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
     })
 }
 
-/// PostgreSQL's image would have no `VOLUME` where the files are.
-fn left_in_volume(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
-    let tag = |image: &str| match image.rsplit('/').next()? {
-        "postgres" => Some("latest".to_owned()),
-        name => name.strip_prefix("postgres:").map(str::to_owned),
-    };
-    let release = |tag: String| tag.split(['.', '-', '@']).next()?.parse::<u32>().ok();
-    let (from, to) = (images(old).flatten().find_map(tag)?, images(new).flatten().find_map(tag)?);
-    let is_new = |release| release >= POSTGRES_WITH_NEW_VOLUME;
-    if is_new(release(from)?) || release(to).is_some_and(|it| !is_new(it)) {
+/// Another image would look for the database where it isn't.
+fn missed_by_image(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
+    if images(old).eq(images(new)) {
         return None;
     }
-    let directory =
-        directory_of(marathon, old).filter(|it| place(&old.stores(), it).0.is_none())?;
-    is_in_image_volume(marathon, new, &directory).then(|| {
+    let (before, after, directory) = (old.stores(), new.stores(), directory_of(marathon, old)?);
+    let (next, remedy) = match place(&before, &directory) {
+        (None, _) => {
+            (directory.clone(), "To give its files up, add the label MEROS_STATELESS=true")
+        }
+        _ if is_suspended(old, new) || named_directory(new).is_some() => return None,
+        (Some(source), within) => (
+            after.iter().find(|store| store.source == *source)?.path.join(within),
+            "If you move or upgrade the files yourself, do that and this change while the app is suspended",
+        ),
+    };
+    let is_missed = keeps_data_at(old, &directory) && !keeps_data_at(new, &next);
+    (is_missed && has_files(marathon, old, new, &directory)).then(|| {
         format!(
-            "the new image would start empty, since from release {POSTGRES_WITH_NEW_VOLUME} on it has no VOLUME \
-             at {}. Dump the database into a new app. To give its files up, add the label MEROS_STATELESS=true",
+            "the new image of {} keeps its database in another directory than {}, and would start empty. \
+             Dump the database into a new app. {remedy}",
+            new.id,
             directory.display()
         )
     })
+}
+
+fn is_suspended(old: &RunSpec, new: &RunSpec) -> bool {
+    old.instances == 0 && new.instances == 0
+}
+
+/// Whether `old` has written a database to `directory` that `new` doesn't give up.
+fn has_files(marathon: &Marathon, old: &RunSpec, new: &RunSpec, directory: &Path) -> bool {
+    match place(&old.stores(), directory).0 {
+        Some(Source::Named(name)) => has_database(marathon, old, name),
+        Some(Source::Host(_)) => state::has_any(marathon, &old.id) && !new.is_stateless(),
+        Some(Source::Other) => false,
+        None => is_in_image_volume(marathon, new, directory),
+    }
 }
 
 /// Where its containers have their database.
 fn directory_of(marathon: &Marathon, spec: &RunSpec) -> Option<PathBuf> {
     let has_files = |store: &Store| matches!(&store.source, Source::Named(name) if has_database(marathon, spec, name));
     let found = || spec.stores().into_iter().find(has_files).map(|store| store.path);
-    spec.data_directory().or_else(|| usual_directory(marathon, spec)).or_else(found)
+    named_directory(spec).or_else(|| usual_directory(marathon, spec)).or_else(found)
 }
 
 /// Where `new` looks for the database that `old` has in `directory`. `None`: in no mount, and in no `VOLUME`.
@@ -142,9 +215,10 @@ fn next_directory(
     new: &RunSpec,
     directory: &Path,
 ) -> Option<PathBuf> {
-    let by_default = old.data_directory().is_none().then(|| directory.to_owned());
+    let by_default = named_directory(old).is_none().then(|| directory.to_owned());
     let usual = by_default.clone().filter(|it| old.has_database_at(&it.to_string_lossy()));
-    new.data_directory().or(usual).or_else(|| usual_directory(marathon, new)).or(by_default)
+    let named = named_directory(new).or_else(|| moved_working_directory(old, new, directory));
+    named.or(usual).or_else(|| usual_directory(marathon, new)).or(by_default)
 }
 
 /// The innermost mount or `VOLUME` that is known as a data directory.

@@ -19,6 +19,7 @@ use crate::path_id::PathId;
 use crate::reconciler::evictions::watch_left;
 use crate::state::{Marathon, Out};
 use crate::timers::Timer;
+use crate::volumes::left_paths;
 
 /// An instance without checks is up as soon as it runs. It has this time to fail before the next number is stopped.
 const WATCHED_FOR: Duration = Duration::from_secs(5);
@@ -243,7 +244,10 @@ impl Marathon {
                 Instance { spec, goal: Goal::Running, since: now.wall, end: None, ..holder.clone() }
             }
             None if self.admit_instances(spec, 1) == 0 => return,
-            None => Instance { slot: Some(number), ..self.new_instance(now, spec) },
+            None => {
+                let new = Instance { slot: Some(number), ..self.new_instance(now, spec) };
+                left_paths::inherit(self, new, out)
+            }
         };
         self.queue_begins(now, &spec.id);
         self.store(now, &Arc::new(instance), out);

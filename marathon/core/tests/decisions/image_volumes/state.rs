@@ -70,6 +70,12 @@ fn with_sent_file(target: &str, is_read_only: bool) -> RunSpec {
     spec
 }
 
+fn with_directory(spec: &RunSpec, path: &str) -> RunSpec {
+    let mut spec = spec.clone();
+    spec.env.insert("PGDATA".into(), path.into());
+    spec
+}
+
 fn stateless(mut spec: RunSpec) -> RunSpec {
     spec.labels.insert("MEROS_STATELESS".to_owned(), "true".to_owned());
     spec
@@ -384,11 +390,7 @@ fn a_database_is_neither_hidden_nor_sent_elsewhere_wherever_its_files_are() {
         with_host_path(with_image("/on-host", "postgres:17", 1), "/srv/db", POSTGRES_DATA);
     for spec in [in_image.clone(), on_host] {
         let mut case = Case::new(spec.clone());
-        let with_directory = |path: &str| {
-            let mut spec = spec.clone();
-            spec.env.insert("PGDATA".into(), path.into());
-            spec
-        };
+        let with_directory = |path: &str| with_directory(&spec, path);
         for next in [
             with_directory("/elsewhere"),
             with_directory(&format!("{POSTGRES_DATA}/below")),
@@ -407,6 +409,161 @@ fn a_database_is_neither_hidden_nor_sent_elsewhere_wherever_its_files_are() {
     case.refuse(with_image("/with-volume-postgres", "postgres:18-alpine", 1));
     case.refuse(with_image("/with-volume-postgres", "postgres", 1));
     case.apply(put(with_image("/with-volume-postgres", "postgres:17.6", 1)));
+}
+
+#[test]
+fn neither_another_image_nor_another_working_directory_starts_a_database_empty() {
+    let on_host = |image, path| with_host_path(with_image("/on-host", image, 1), "/srv/db", path);
+    let in_folder = |mut spec: RunSpec, folder: &str| {
+        if let Engine::Docker(docker) = &mut spec.container.as_mut().unwrap().engine {
+            docker.parameters.push(Parameter { key: "workdir".into(), value: folder.to_owned() });
+        }
+        spec
+    };
+    let (redis, old_postgres) =
+        (on_host("redis:7", "/data"), on_host("postgres:17", POSTGRES_DATA));
+    let new_postgres = on_host("postgres:18", "/var/lib/postgresql");
+    for (old, new, is_accepted) in [
+        (&redis, on_host("redis:8", "/data"), true),
+        (&redis, on_host("valkey/valkey", "/data"), true),
+        (&redis, on_host("example.com/own", "/data"), true),
+        (&redis, on_host("bitnami/redis", "/bitnami/redis/data"), true),
+        (&redis, in_folder(redis.clone(), "/data/"), true),
+        (&redis, in_folder(on_host("redis:7", "/srv"), "/srv"), true),
+        (&redis, on_host("redis:8", "/other"), false),
+        (&redis, on_host("bitnami/redis", "/data"), false),
+        (&redis, in_folder(redis.clone(), "/srv"), false),
+        (&redis, in_folder(on_host("redis:8", "/data"), "/data/below"), false),
+        (&old_postgres, in_folder(old_postgres.clone(), "/srv"), true),
+        (&old_postgres, new_postgres.clone(), true),
+        (&old_postgres, on_host("postgres:18", POSTGRES_DATA), false),
+        (&old_postgres, on_host("bitnami/postgresql", POSTGRES_DATA), false),
+        (
+            &old_postgres,
+            with_host_path(with_image("/on-host", "postgres:17", 1), "/srv/new", POSTGRES_DATA),
+            false,
+        ),
+        (&new_postgres, with_directory(&new_postgres, "/var/lib/postgresql/18/docker"), true),
+        (&new_postgres, with_directory(&new_postgres, "/var/lib/postgresql/17/docker"), false),
+        (&new_postgres, on_host("postgres:19", "/var/lib/postgresql"), true),
+        (&new_postgres, on_host("postgres:17", "/var/lib/postgresql"), false),
+    ] {
+        let (mut case, container) = (Case::new(old.clone()), new.container.clone());
+        let answer = send(&mut case.world, &put(new), false);
+        assert_eq!(answer.is_ok(), is_accepted, "{container:?}: {answer:?}");
+    }
+}
+
+#[test]
+fn a_new_database_is_refused_if_it_would_write_beside_its_mount() {
+    let on_host = |image, path| with_host_path(with_image("/new", image, 1), "/srv/db", path);
+    let old_postgres = on_host("postgres:17", POSTGRES_DATA);
+    for (spec, is_accepted) in [
+        (with_directory(&old_postgres, &format!("{POSTGRES_DATA}/below")), true),
+        (with_directory(&on_host("postgres:18", POSTGRES_DATA), POSTGRES_DATA), true),
+        (with_directory(&on_host("postgres:17", "/dumps"), "/home/pg"), true),
+        (on_host("postgres:17", "/var/lib/postgresql"), true),
+        (on_host("postgres", POSTGRES_DATA), true),
+        (with_directory(&old_postgres, "/home/pg"), false),
+        (on_host("postgres:18", POSTGRES_DATA), false),
+        (on_host("bitnami/postgresql", POSTGRES_DATA), false),
+    ] {
+        let (mut case, shown) =
+            (Case::new(app("/other", 0)), format!("{:?} {:?}", spec.env, spec.container));
+        let answer = send(&mut case.world, &put(spec), false);
+        assert_eq!(answer.is_ok(), is_accepted, "{shown}: {answer:?}");
+    }
+}
+
+#[test]
+fn a_suspended_database_may_get_another_host_path() {
+    let in_path = |host| with_host_path(with_image("/db", "postgres", 1), host, POSTGRES_DATA);
+    let mut case = Case::new(in_path("/srv/db"));
+    let counts = case.world.counts("/db");
+    case.apply(scale("/db", 0));
+    case.apply(put(in_path("/srv/new")));
+    assert_eq!(case.world.counts("/db"), counts);
+}
+
+#[test]
+fn an_app_that_is_created_again_returns_to_its_host_paths() {
+    let on_host = |name, image, instances, path| {
+        with_host_path(with_image(name, image, instances), "/srv/data", path)
+    };
+    let (notes, database) =
+        (on_host("/a", "notes", 1, "/data"), on_host("/a", "postgres", 1, POSTGRES_DATA));
+    let ordered = RunSpec { instances: 2, ordered: Some(Ordered::default()), ..notes.clone() };
+    let replicas = RunSpec { instances: 2, ..database.clone() };
+    let hosts = |case: &mut Case| {
+        let running = case.world.running(&case.name);
+        BTreeSet::from_iter(
+            running.iter().map(|it| (it.number(), it.agent().unwrap().hostname.clone())),
+        )
+    };
+    for (first, second, returns) in [
+        (&notes, notes.clone(), true),
+        (&ordered, ordered.clone(), true),
+        (&database, database.clone(), true),
+        (&replicas, replicas.clone(), true),
+        (&database, on_host("/b", "postgres", 1, POSTGRES_DATA), true),
+        (&notes, on_host("/b", "notes", 1, "/data"), false),
+        (&database, stateless(database.clone()), false),
+    ] {
+        println!("{} after {} of {:?}", second.id, first.instances, first.container);
+        let mut case = Case::new(first.clone());
+        let (before, counts) = (hosts(&mut case), case.world.counts("/a"));
+        case.apply(RootChange::DeleteApp(id("/a")));
+        case.world.run_for(MINUTE);
+        case.world.restart();
+        // Only the other hosts make offers.
+        let states = [0, 1, 2].map(|host| if counts[host] > 0 { Draining } else { Active });
+        case.world.set_states(&states);
+        case.name = second.id.to_string();
+        send(&mut case.world, &put(second), false).unwrap();
+        case.world.run_for(MINUTE);
+        assert_eq!(hosts(&mut case).is_empty(), returns);
+        if returns {
+            case.assert_it_waits_and_names_the_way_out();
+            case.world.set_states(&[Active; 3]);
+            case.world.run_for(2 * MINUTE);
+            assert_eq!(hosts(&mut case), before);
+        }
+        assert_eq!(case.world.marathon.broken_invariant(), None);
+    }
+}
+
+#[test]
+fn a_constraint_a_wipe_or_the_removal_of_its_host_lets_a_new_app_start_elsewhere() {
+    let ways: [Change; 3] = [
+        |case| {
+            let value = Some(case.world.only("/db").agent().unwrap().hostname.clone());
+            let other = Constraint { field: "hostname".into(), operator: Operator::Unlike, value };
+            case.apply(RootChange::DeleteApp(id("/db")));
+            case.apply(put(RunSpec { constraints: vec![other], ..case.spec.clone() }));
+        },
+        |case| {
+            let (_, states) = case.first_host(Draining);
+            case.apply(RootChange::DeleteApp(id("/db")));
+            case.world.set_states(&states);
+            send(&mut case.world, &put(case.spec.clone()), false).unwrap();
+            case.world.run_for(MINUTE);
+            case.wipe();
+        },
+        |case| {
+            let (_, states) = case.first_host(AgentState::Gone);
+            case.apply(RootChange::DeleteApp(id("/db")));
+            case.world.set_states(&states);
+            case.apply(put(case.spec.clone()));
+        },
+    ];
+    for way in ways {
+        let spec = with_host_path(with_image("/db", "postgres", 1), "/srv/db", POSTGRES_DATA);
+        let mut case = Case::new(spec);
+        let (host, _) = case.first_host(Active);
+        way(&mut case);
+        let counts = case.world.counts("/db");
+        assert_eq!((counts[host], counts.iter().sum()), (0, 1));
+    }
 }
 
 #[test]
@@ -486,6 +643,9 @@ fn a_database_asks_for_a_local_path_only_while_another_instance_has_that_path() 
     let mut case = Case::new(database("/first", 1, "/mnt/db"));
     let refusal = send(&mut case.world, &put(database("/renamed", 1, "/mnt/db")), false);
     assert!(format!("{refusal:?}").contains("that /first has in /mnt/db on agent-"), "{refusal:?}");
+    let mut below = database("/renamed", 1, "/mnt/db");
+    below.env.insert("PGDATA".into(), format!("{POSTGRES_DATA}/18/docker"));
+    assert!(send(&mut case.world, &put(below), false).is_err());
     for (spec, expected) in [
         (changed(database("/first", 1, "/mnt/db"), 1), &[][..]),
         (database("/elsewhere", 1, "/mnt/other"), &[]),
@@ -541,7 +701,7 @@ fn an_instance_follows_its_host_to_a_new_agent_and_no_other() {
 }
 
 #[test]
-fn a_stored_instance_is_still_tied() {
+fn a_stored_instance_is_still_tied_and_left_paths_are_still_known() {
     let sample = include_str!("../../../../../tests/formats/0.5.0/marathon-state.json");
     let rows: BTreeMap<String, serde_json::Value> = serde_json::from_str(sample).unwrap();
     let rows = rows.into_iter().map(|(key, row)| (key, serde_json::to_vec(&row).unwrap()));
@@ -550,4 +710,10 @@ fn a_stored_instance_is_still_tied() {
     let view = world.view();
     let instance = view.instances_of(&id("/with-volume-notes")).next().unwrap();
     assert!(instance.is_parked() && instance.has_state() && instance.image_home.is_some());
+    let spec = with_host_path(with_image("/renamed", "postgres", 1), "/srv/db", POSTGRES_DATA);
+    let spec = RunSpec { secrets: app("/renamed", 1).secrets, ..spec };
+    send(&mut world, &put(spec), false).unwrap();
+    let view = world.view();
+    let instance = view.instances_of(&id("/renamed")).next().unwrap();
+    assert_eq!(instance.state_host.as_ref().unwrap().hostname, "agent-2.local");
 }

@@ -66,7 +66,7 @@ pub(super) async fn run(flags: Flags) -> Result<(), Failure> {
     if flags.wipe {
         let names = Vec::from_iter(victims.iter().map(|it| shown_id(&it.id))).join(", ");
         let concern = format!(
-            "this deletes the data in the persistent volumes of {names}, and in the VOLUMEs of their images"
+            "this gives up what {names} have in persistent volumes and in the VOLUMEs of their images, and their hosts. Host paths and named volumes stay as they are"
         );
         flags.confirmation.ask_or_warn(&concern)?;
     }
