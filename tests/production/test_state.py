@@ -90,6 +90,9 @@ class State(Hosts):
             meros(self.one, f"compose -f {self.write('composed', {'services': {'db': service}})} up {QUICK}")
 
         self.keeps_a_key("composed/db", send)
+        meros(self.one, f"compose -f {self.lan.folder}/composed/compose.yaml down")
+        send("three")
+        self.has_its_key("composed/db")
 
     def by_deploy(self):
         def send(word):

@@ -3,6 +3,7 @@
 use meros_agent_core::exit::Exit;
 use meros_agent_core::input::{ContainerEvent, Found, FromMaster, Input};
 use meros_agent_core::record::Record;
+use meros_proto::containers::{Capabilities, Feature, RuntimeKind};
 use meros_proto::v1;
 use meros_proto::v1::TaskState::{self, *};
 use meros_proto::v1::task_status::Reason;
@@ -90,6 +91,8 @@ fn a_task_with_a_host_path_is_checked_first_and_one_of_the_previous_release_neve
     let r#type = Some(v1::container_info::Type::Mesos.into());
     let container = v1::ContainerInfo { r#type, volumes: vec![volume], ..Default::default() };
     let mut bench = Bench::registered();
+    let capabilities = Capabilities([Feature::HostVolumes].into_iter().collect());
+    bench.tell(Input::Capabilities { runtime: RuntimeKind::Mesos, capabilities });
     bench.run(v1::TaskInfo { container: Some(Box::new(container)), ..task("t") });
     let container = bench.fetches().remove(0);
     bench.fetched(&container);
@@ -98,7 +101,7 @@ fn a_task_with_a_host_path_is_checked_first_and_one_of_the_previous_release_neve
     let mut next = Bench::restarted(bench.log);
     assert!(next.fetches().is_empty());
     next.register(1);
-    assert_eq!(states_and_reasons(&mut next).last().map(|end| end.0), Some(TaskGone));
+    assert_eq!(states_and_reasons(&mut next).last().map(|end| end.0), Some(TaskFailed));
 }
 
 #[test]
