@@ -2,6 +2,7 @@
 
 mod databases;
 mod layouts;
+mod location;
 pub(super) mod state;
 
 use meros_proto::ids::AgentId;

@@ -112,7 +112,10 @@ pub fn named_data_directory<'a>(
 ) -> Option<&'a str> {
     let image = repository.rsplit('/').next().unwrap_or_default();
     let of_command = ALL.iter().find_map(|signs| signs.directory_in(image, command));
-    let is_known = |name: &str| ALL.iter().any(|signs| signs.variable == Some(name));
+    // A project's services often share one file of variables.
+    let possible =
+        ALL.iter().filter(|signs| server_of(repository).is_none_or(|own| own == signs.name));
+    let is_known = |name: &str| possible.clone().any(|signs| signs.variable == Some(name));
     let of_variable = variables.iter().find(|(name, _)| is_known(name)).map(|it| it.1.as_str());
     of_command.into_iter().chain(of_variable).find(|directory| directory.starts_with('/'))
 }
@@ -156,6 +159,14 @@ mod tests {
         ] {
             assert_eq!(expected_database(repository, path, &variables, &[]), expected, "{path}");
         }
+    }
+
+    #[test]
+    fn a_variable_names_no_directory_of_another_server() {
+        let variables = [("PGDATA".to_owned(), "/srv/pg".to_owned())];
+        let named =
+            ["postgres", "own", "redis"].map(|image| named_data_directory(image, &variables, &[]));
+        assert_eq!(named, [Some("/srv/pg"), Some("/srv/pg"), None]);
     }
 
     #[test]

@@ -3,15 +3,13 @@
 //! To take a database's volume or host path away is to ask for it. To look elsewhere, or to put something empty in its
 //! place, is not.
 
-use std::path::{Path, PathBuf};
-
-use super::layouts::{keeps_data_at, leaves_unused, moved_working_directory, named_directory};
+use super::layouts::{keeps_data_at, leaves_unused, named_directory, server_images};
+use super::location::{directory_of, has_files, next_directory, parts, place};
 use crate::apps::{RunSpec, Source, Store};
 use crate::changes::Draft;
 use crate::output::{ChangeError, EmptyStart, Violation};
 use crate::state::Marathon;
 use crate::volumes::host_databases::{common_paths, twins};
-use crate::volumes::state;
 
 /// Undoing a deployment is always possible.
 pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeError> {
@@ -50,7 +48,8 @@ fn left_on_host(marathon: &Marathon, new: &RunSpec) -> Option<String> {
 
 /// A server has a mount at a usual data directory, and would keep its database outside of all its mounts.
 fn beside_mount(spec: &RunSpec) -> Option<String> {
-    if !spec.has_database_image() || spec.is_stateless() {
+    // The mounts and variables of several servers in one pod can't be told apart here.
+    if server_images(spec).count() != 1 || spec.is_stateless() {
         return None;
     }
     let stores = spec.stores();
@@ -59,6 +58,7 @@ fn beside_mount(spec: &RunSpec) -> Option<String> {
     };
     let mut meant = stores.iter().filter(is_meant).map(|store| &store.path);
     let (app, mount) = (&spec.id, meant.clone().next()?.display());
+    let has_bitnami_mount = stores.iter().any(|store| store.path.starts_with("/bitnami"));
     match spec.data_directory() {
         Some(named) => place(&stores, &named).0.is_none().then(|| {
             format!(
@@ -67,7 +67,7 @@ fn beside_mount(spec: &RunSpec) -> Option<String> {
                 named.display()
             )
         }),
-        None => meant.all(|path| leaves_unused(spec, path)).then(|| {
+        None => (meant.all(|path| leaves_unused(spec, path)) && !has_bitnami_mount).then(|| {
             format!(
                 "the image of {app} keeps no database at {mount}, so that mount would stay empty. From \
                  postgres:18 on it belongs at /var/lib/postgresql, and for Bitnami's images below /bitnami"
@@ -189,79 +189,6 @@ fn missed_by_image(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<
 
 fn is_suspended(old: &RunSpec, new: &RunSpec) -> bool {
     old.instances == 0 && new.instances == 0
-}
-
-/// Whether `old` has written a database to `directory` that `new` doesn't give up.
-fn has_files(marathon: &Marathon, old: &RunSpec, new: &RunSpec, directory: &Path) -> bool {
-    match place(&old.stores(), directory).0 {
-        Some(Source::Named(name)) => has_database(marathon, old, name),
-        Some(Source::Host(_)) => state::has_any(marathon, &old.id) && !new.is_stateless(),
-        Some(Source::Other) => false,
-        None => is_in_image_volume(marathon, new, directory),
-    }
-}
-
-/// Where its containers have their database.
-fn directory_of(marathon: &Marathon, spec: &RunSpec) -> Option<PathBuf> {
-    let has_files = |store: &Store| matches!(&store.source, Source::Named(name) if has_database(marathon, spec, name));
-    let found = || spec.stores().into_iter().find(has_files).map(|store| store.path);
-    named_directory(spec).or_else(|| usual_directory(marathon, spec)).or_else(found)
-}
-
-/// Where `new` looks for the database that `old` has in `directory`. `None`: in no mount, and in no `VOLUME`.
-fn next_directory(
-    marathon: &Marathon,
-    old: &RunSpec,
-    new: &RunSpec,
-    directory: &Path,
-) -> Option<PathBuf> {
-    let by_default = named_directory(old).is_none().then(|| directory.to_owned());
-    let usual = by_default.clone().filter(|it| old.has_database_at(&it.to_string_lossy()));
-    let named = named_directory(new).or_else(|| moved_working_directory(old, new, directory));
-    named.or(usual).or_else(|| usual_directory(marathon, new)).or(by_default)
-}
-
-/// The innermost mount or `VOLUME` that is known as a data directory.
-fn usual_directory(marathon: &Marathon, spec: &RunSpec) -> Option<PathBuf> {
-    let mounts = spec.stores().into_iter().map(|store| store.path);
-    let all = mounts.chain(image_volumes(marathon, spec).map(PathBuf::from));
-    all.filter(|path| spec.has_database_at(&path.to_string_lossy())).max()
-}
-
-/// What is mounted at `directory` or above it, and the way from there.
-fn place<'a>(stores: &'a [Store], directory: &'a Path) -> (Option<&'a Source>, &'a Path) {
-    let above = stores.iter().filter_map(|it| Some((it, directory.strip_prefix(&it.path).ok()?)));
-    let innermost = above.max_by_key(|(store, _)| &store.path);
-    innermost.map_or((None, directory), |(store, within)| (Some(&store.source), within))
-}
-
-/// The mounts within a data directory. Below `/var/lib/postgresql`, only `data` and releases have the database.
-fn parts<'a>(stores: &'a [Store], directory: &'a Path) -> impl Iterator<Item = &'a Path> {
-    let within = stores.iter().filter_map(move |store| store.path.strip_prefix(directory).ok());
-    within.filter(move |part| {
-        let Some(first) = part.iter().next().and_then(|it| it.to_str()) else { return false };
-        directory != Path::new("/var/lib/postgresql")
-            || first == "data"
-            || first.parse::<u32>().is_ok()
-    })
-}
-
-fn has_database(marathon: &Marathon, spec: &RunSpec, volume: &str) -> bool {
-    let first = spec.ordered.is_some().then_some(0);
-    let mut same = spec.named_volumes().filter(|it| it.name == volume);
-    same.any(|it| marathon.database_in(spec, &it.name_for(first)).is_some())
-}
-
-fn is_in_image_volume(marathon: &Marathon, spec: &RunSpec, directory: &Path) -> bool {
-    !spec.is_stateless() && image_volumes(marathon, spec).any(|path| directory.starts_with(path))
-}
-
-/// Those of its first instance with state.
-fn image_volumes<'a>(marathon: &'a Marathon, spec: &'a RunSpec) -> impl Iterator<Item = &'a str> {
-    let all = state::has_any(marathon, &spec.id).then(|| marathon.instances.of(&spec.id));
-    let first = all.into_iter().flatten().find(|instance| instance.has_state());
-    let paths = first.and_then(|instance| instance.image_home.as_ref()?.paths.as_ref());
-    paths.into_iter().flatten().map(String::as_str)
 }
 
 fn images(spec: &RunSpec) -> impl Iterator<Item = Option<&str>> {

@@ -79,7 +79,7 @@ fn working_directory(spec: &RunSpec) -> &Path {
     Path::new(named.map_or(REDIS_WORKING_DIRECTORY, |parameter| &parameter.value))
 }
 
-fn server_images(spec: &RunSpec) -> impl Iterator<Item = ImageName> {
+pub(super) fn server_images(spec: &RunSpec) -> impl Iterator<Item = ImageName> {
     let names = spec.tasks().filter_map(|task| task.container.as_ref()?.image());
     names
         .filter_map(|name| ImageName::parse(name).ok())

@@ -464,6 +464,8 @@ fn a_new_database_is_refused_if_it_would_write_beside_its_mount() {
         (with_directory(&on_host("postgres:17", "/dumps"), "/home/pg"), true),
         (on_host("postgres:17", "/var/lib/postgresql"), true),
         (on_host("postgres", POSTGRES_DATA), true),
+        (with_directory(&on_host("redis", "/data"), POSTGRES_DATA), true),
+        (with_host_path(on_host("bitnami/redis", "/data"), "/srv/own", "/bitnami"), true),
         (with_directory(&old_postgres, "/home/pg"), false),
         (on_host("postgres:18", POSTGRES_DATA), false),
         (on_host("bitnami/postgresql", POSTGRES_DATA), false),
