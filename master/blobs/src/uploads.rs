@@ -110,7 +110,7 @@ impl Blobs {
             let arriving: u64 = open.iter().map(|it| it.bytes.load(Ordering::Relaxed)).sum();
             let judged = rules.judge_count(Limit::ImageBytes, *stored, stored + arriving);
             judged.map_err(|why| {
-                BlobError::Denied(format!("{why}; `meros image prune` may make room"))
+                BlobError::Denied(format!("{why}; `meros image prune` may make room, and with --older-than 0s also removes what a failed push has left"))
             })
         };
         let received = Partial::receive(partial, body, check).await;
