@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 
 use meros_agent_containers::containerizer::LaunchSpec;
 use meros_proto::labels::STATELESS;
-use meros_volumes::{database_with_files, is_same_server, is_server, named_data_directory};
+use meros_volumes::{expected_database, is_same_server, is_server, named_data_directory};
 
-use super::databases::find_database;
+use super::databases::{Database, find_database};
 use super::writers::{command_of, writer_of};
 
 /// An image with any name is taken for PostgreSQL's if it gets one of these, and a mount at a data directory.
@@ -26,6 +26,8 @@ pub struct Newcomer {
     source: PathBuf,
     /// Its data directory within `source`, or `source` itself if it names none.
     folder: PathBuf,
+    /// The container has `source` where images keep a database by default.
+    is_at_usual_path: bool,
 }
 
 impl Newcomer {
@@ -39,6 +41,7 @@ impl Newcomer {
         let within = named.map_or(Ok(Path::new("")), |named| Path::new(named).strip_prefix(path));
         let has_variable =
             || spec.env.iter().any(|(name, _)| POSTGRES_VARIABLES.contains(&&**name));
+        let is_at_usual_path = expected_database(&writer.image, path, &[], &[]).is_some();
         let server = match writer.expects? {
             _ if is_server(&writer.image) => writer.image,
             database if is_same_server(&database.to_lowercase(), "postgres") && has_variable() => {
@@ -46,25 +49,37 @@ impl Newcomer {
             }
             _ => return None,
         };
-        Some(Self { server, source: source.to_owned(), folder: source.join(within.ok()?) })
+        Some(Self {
+            server,
+            source: source.to_owned(),
+            folder: source.join(within.ok()?),
+            is_at_usual_path,
+        })
     }
 
     /// Blocks.
     ///
     /// # Errors
-    /// It would create a new database within the data directory of an existing one.
+    /// It would create a new database within an existing one, or beside the one that the mount is for.
     pub fn check_files(&self) -> Result<(), String> {
-        let database_in = |folder: &Path| database_with_files(|file| folder.join(file).exists());
-        match (database_in(&self.source), database_in(&self.folder)) {
-            (Some(database), None) if is_same_server(&self.server, &database.to_lowercase()) => {
-                Err(format!(
-                    "it would start empty in the subfolder {} of a database ({database}). Take the setting of its \
-                 data directory away, or move the files there",
-                    self.folder.strip_prefix(&self.source).unwrap_or(&self.folder).display()
-                ))
-            }
-            _ => Ok(()),
-        }
+        let is_own = |found: &Database| {
+            is_same_server(&self.server, &found.name.to_lowercase())
+                && (self.is_at_usual_path || found.directory == self.source)
+        };
+        let is_new = !self.folder.exists();
+        let Some(found) = is_new.then(|| find_database(&self.source)).flatten().filter(is_own)
+        else {
+            return Ok(());
+        };
+        let inside =
+            |path: &Path| Path::new(".").join(path.strip_prefix(&self.source).unwrap_or(path));
+        Err(format!(
+            "it would start empty in {} of its mount, which has a database ({}) in {}. Remove the app, and \
+             create it with that data directory. For a new database, create its folder first",
+            inside(&self.folder).display(),
+            found.name,
+            inside(&found.directory).display()
+        ))
     }
 
     /// Blocks.
@@ -87,7 +102,7 @@ impl Newcomer {
         running.map_or(Ok(()), |server| {
             Err(format!(
                 "it would be a second writer of the database in {}, where {server} runs already. Stop that \
-                 server, or give each its own folder",
+                 server, give each its own folder, or mount it read-only (:ro)",
                 self.folder.display()
             ))
         })
@@ -107,18 +122,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_new_database_begins_within_another_one() {
-        let top = tempfile::tempdir().unwrap();
-        let (source, folder) = (top.path().to_owned(), top.path().join("below"));
-        let newcomer = Newcomer { server: "postgres".to_owned(), source, folder };
-        assert_eq!(newcomer.check_files(), Ok(()));
-        fs::write(newcomer.source.join("PG_VERSION"), "17").unwrap();
-        assert!(
-            newcomer.check_files().unwrap_err().contains("in the subfolder below of a database")
-        );
-        fs::create_dir(&newcomer.folder).unwrap();
-        fs::write(newcomer.folder.join("PG_VERSION"), "17").unwrap();
-        assert_eq!(newcomer.check_files(), Ok(()));
+    fn no_new_database_begins_within_another_one_or_beside_that_of_its_mount() {
+        for (existing, is_at_usual_path, is_refused) in [
+            (None, true, false),
+            (Some("."), false, true),
+            (Some("18/docker"), true, true),
+            (Some("other"), false, false),
+            (Some("own"), true, false),
+        ] {
+            let top = tempfile::tempdir().unwrap();
+            let (source, folder) = (top.path().to_owned(), top.path().join("own"));
+            if let Some(existing) = existing {
+                fs::create_dir_all(source.join(existing)).unwrap();
+                fs::write(source.join(existing).join("PG_VERSION"), "17").unwrap();
+            }
+            let newcomer =
+                Newcomer { server: "postgres".to_owned(), source, folder, is_at_usual_path };
+            assert_eq!(newcomer.check_files().is_err(), is_refused, "{existing:?}");
+            fs::create_dir_all(&newcomer.folder).unwrap();
+            assert_eq!(newcomer.check_files(), Ok(()));
+        }
     }
 
     #[test]
@@ -135,8 +158,13 @@ mod tests {
         let mut server = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         server.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
         let check = |server: &str, folder| {
-            Newcomer { server: server.to_owned(), source: at(folder), folder: at(folder) }
-                .check_servers()
+            Newcomer {
+                server: server.to_owned(),
+                source: at(folder),
+                folder: at(folder),
+                is_at_usual_path: true,
+            }
+            .check_servers()
         };
 
         let refusal = check("library/postgres", "link").unwrap_err();

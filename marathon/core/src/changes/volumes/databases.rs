@@ -23,7 +23,7 @@ pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeE
         let why = (is_rollback.then(|| left_by_rollback(marathon, old, new)).flatten())
             .or_else(|| missed(marathon, old, new))
             .or_else(|| missed_by_image(marathon, old, new))
-            .or_else(|| replaced_host_path(marathon, old, new))
+            .or_else(|| replaced_mount(marathon, old, new, is_rollback))
             .or_else(|| beside_mount(new).filter(|_| beside_mount(old).is_none()));
         Some(Violation::new("/", why?))
     });
@@ -76,29 +76,48 @@ fn beside_mount(spec: &RunSpec) -> Option<String> {
     }
 }
 
-/// Another host path, or a volume without data, would take the place of the database of a running app.
-fn replaced_host_path(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
-    if old.instances == 0 || !old.has_host_database() {
+/// A host path, or a volume without data in place of one, would take the place of a database.
+fn replaced_mount(
+    marathon: &Marathon,
+    old: &RunSpec,
+    new: &RunSpec,
+    is_rollback: bool,
+) -> Option<String> {
+    let is_failed = is_rollback && marathon.reconciler.of(&new.id).is_unfinished();
+    if is_failed || is_suspended(old, new) || !old.config_differs(new) {
         return None;
     }
     let (before, after, directory) = (old.stores(), new.stores(), directory_of(marathon, old)?);
-    let (Some(source @ Source::Host(path)), _) = place(&before, &directory) else { return None };
-    let first = new.ordered.is_some().then_some(0);
-    let is_filled = |name: &String| {
-        let mut same = new.named_volumes().filter(|volume| volume.name == *name);
-        same.any(|it| {
-            marathon.volume_facts.has_data(marathon.namespace_of(new), &it.name_for(first))
-        })
+    let (source, next) = (place(&before, &directory).0?, place(&after, &directory).0?);
+    let origin = match source {
+        Source::Host(path) if old.has_host_database() => path.display().to_string(),
+        Source::Named(name) => format!("the volume {name}"),
+        Source::Host(_) | Source::Other => return None,
     };
-    let is_replaced = match place(&after, &directory).0? {
-        Source::Named(name) => !is_filled(name),
-        other => other != source,
+    let remedy = match (source, next) {
+        _ if source == next => return None,
+        // A missing volume in place of another one has its own refusal.
+        (Source::Named(_), Source::Named(_) | Source::Other) => return None,
+        (_, Source::Named(name)) => {
+            let mut same = new.named_volumes().filter(|volume| volume.name == *name);
+            let name = same.next()?.name_for(new.ordered.is_some().then_some(0));
+            if marathon.volume_facts.has_data(marathon.namespace_of(new), &name) {
+                return None;
+            }
+            let host = marathon.instances.of(&old.id).find_map(|it| it.state_host.as_ref())?;
+            format!(
+                "import the files with `meros volume import {name} FILE --agent {}`",
+                host.hostname
+            )
+        }
+        // What a host path has isn't known, so its user is trusted who has stopped the app.
+        _ if old.instances == 0 => return None,
+        _ => "copy the files on its host".to_owned(),
     };
-    (is_replaced && has_files(marathon, old, new, &directory)).then(|| {
+    has_files(marathon, old, new, &directory).then(|| {
         format!(
-            "{app} would start without its database, which is in {}. Run `meros app suspend {app}`, copy the \
-             files or import them with `meros volume import`, and then make this change",
-            path.display(),
+            "{app} would start without its database, which is in {origin}. Run `meros app suspend {app}`, \
+             {remedy}, and then make this change",
             app = new.id
         )
     })

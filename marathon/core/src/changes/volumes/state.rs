@@ -48,6 +48,13 @@ fn obstacle(
     if agent.is_some_and(|agent| rules.broken(agent, &alone).is_some()) {
         return Some(("/constraints", format!("they exclude {host}, where {app} has its data")));
     }
+    if let Some((name, home)) = distant_volume(marathon, instance, new) {
+        let why = format!(
+            "the volume {name} is on {home}, and {app} has its data on {host}: first run `meros volume move \
+             {name} --to {host}`"
+        );
+        return Some(("/container/volumes", why));
+    }
     if !instance.has_image_data(&instance.spec) {
         return None;
     }
@@ -78,6 +85,23 @@ fn obstacle(
          volume without options at exactly that path takes them over"
     );
     Some(("/container/volumes", why))
+}
+
+/// A volume that `new` adds, and that only another host than that of the instance has, with the name of that host.
+fn distant_volume(
+    marathon: &Marathon,
+    instance: &Instance,
+    new: &RunSpec,
+) -> Option<(String, String)> {
+    let (host, known) = (instance.state_host.as_ref()?, instance.volume_names());
+    let names = new.named_volumes().map(|volume| volume.name_for(instance.number()));
+    names.filter(|name| !known.contains(name)).find_map(|name| {
+        let status = marathon.objects.table().volume(marathon.namespace_of(new), &name)?;
+        let home =
+            status.moving.map(|moving| moving.to).or(status.agent).filter(|_| !status.movable)?;
+        let is_distant = home.id != host.id.as_str() && home.hostname != host.hostname;
+        is_distant.then_some((name, home.hostname))
+    })
 }
 
 /// A container of a pod that `new` lacks, and that has the pod's state as far as is known.

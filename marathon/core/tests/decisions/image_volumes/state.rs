@@ -11,6 +11,7 @@ use meros_marathon_core::apps::{
 use meros_marathon_core::input::{Input, KillMode, KillTargets, RootChange};
 use meros_marathon_core::output::{Call, ChangeError, EmptyStart};
 use meros_objects::kinds::cluster_version::VersionOfCluster;
+use meros_objects::{Key, Object};
 use meros_placement::{Constraint, Operator};
 use meros_proto::caller::Caller;
 use meros_proto::cluster_version::ClusterVersion;
@@ -67,6 +68,14 @@ fn with_sent_file(target: &str, is_read_only: bool) -> RunSpec {
     let digest = format!("sha256:{}", "0".repeat(64));
     let sent = serde_json::json!([{"namespace": "default", "digest": digest, "target": target, "readOnly": is_read_only}]);
     spec.labels.insert("MEROS_FILES".to_owned(), sent.to_string());
+    spec
+}
+
+fn with_volume(mut spec: RunSpec, path: &str, options: Vec<Parameter>) -> RunSpec {
+    let named = NamedVolume { name: "db".into(), options, shared: false, written: None };
+    let source = VolumeSource::Named(named);
+    let volume = Volume { container_path: path.to_owned(), read_only: false, source };
+    spec.container.as_mut().unwrap().volumes.push(volume);
     spec
 }
 
@@ -488,6 +497,39 @@ fn a_suspended_database_may_get_another_host_path() {
 }
 
 #[test]
+fn a_database_moves_from_its_host_path_only_to_a_filled_volume_on_its_host_and_not_back() {
+    let plain = with_image("/db", "postgres", 1);
+    let on_host = with_host_path(plain.clone(), "/srv/db", POSTGRES_DATA);
+    let in_volume = with_volume(plain, POSTGRES_DATA, Vec::new());
+    let mut case = Case::new(on_host.clone());
+    let (host, _) = case.first_host(Active);
+    let fill = |case: &mut Case, host: usize| {
+        let agent = &case.world.master.described()[host];
+        let home =
+            serde_json::json!({"id": agent.id.as_str(), "hostname": agent.hostname, "disk": "d"});
+        let status = serde_json::json!({"agent": home, "generation": 1, "database": "PostgreSQL"});
+        let key = Key::of::<meros_objects::kinds::volume::Volume>("default", "db");
+        case.world.objects.put(Object { key, status, ..Object::default() });
+        case.world.run_for(Duration::from_secs(1));
+    };
+    let refusal = |case: &mut Case, change| {
+        format!("{:?}", send(&mut case.world, &change, false).unwrap_err())
+    };
+
+    case.apply(scale("/db", 0));
+    let why = refusal(&mut case, put(in_volume.clone()));
+    assert!(why.contains(&format!("volume import db FILE --agent agent-{host}")), "{why}");
+    fill(&mut case, (host + 1) % 3);
+    let why = refusal(&mut case, put(in_volume.clone()));
+    assert!(why.contains(&format!("volume move db --to agent-{host}")), "{why}");
+    fill(&mut case, host);
+    case.apply(put(in_volume));
+    assert_eq!(case.world.counts("/db")[host], 1);
+    let why = refusal(&mut case, put(on_host));
+    assert!(why.contains("its database, which is in the volume db"), "{why}");
+}
+
+#[test]
 fn an_app_that_is_created_again_returns_to_its_host_paths() {
     let on_host = |name, image, instances, path| {
         with_host_path(with_image(name, image, instances), "/srv/data", path)
@@ -593,13 +635,6 @@ fn no_new_mount_hides_plain_files() {
 
 #[test]
 fn a_new_volume_at_the_path_of_a_database_takes_it_over_on_its_host() {
-    let with_volume = |mut spec: RunSpec, path: &str, options| {
-        let named = NamedVolume { name: "db".into(), options, shared: false, written: None };
-        let source = VolumeSource::Named(named);
-        let volume = Volume { container_path: path.to_owned(), read_only: false, source };
-        spec.container.as_mut().unwrap().volumes.push(volume);
-        spec
-    };
     let spec = with_image("/with-volume-postgres", "postgres", 1);
     let mut case = Case::new(spec.clone());
     let places = case.places();
