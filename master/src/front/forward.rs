@@ -216,7 +216,10 @@ async fn to_framework(api: &Api, name: &str, target: &Target, mut request: Reque
     let message = format!("No framework named '{name:.100}' with a certificate has subscribed");
     let answer = unreachable(status, message);
     // After a slow restart of the masters it has to win an election first, and clients wait for that.
-    let is_away = waits && api.guard.is_cluster() && api.presence_of(name).await == Presence::Away;
+    let is_away = waits
+        && api.guard.is_cluster()
+        && directory.awaits_elections()
+        && api.presence_of(name).await == Presence::Away;
     match is_away || directory.has(name) {
         true => with_code(answer, ErrorCode::NoLeader),
         false => answer,

@@ -31,6 +31,8 @@ pub const BATCH: &str = "batch";
 const FORWARDED_FRAMEWORKS_MAX: usize = 64;
 /// How long frameworks may take to subscribe to a new leader.
 const SUBSCRIPTION_WAIT: Duration = Duration::from_secs(5);
+/// The same for one that has to be elected first, on a busy host.
+const ELECTIONS_WAIT: Duration = Duration::from_secs(60);
 /// How long an answer of the core about an agent is used: each keystroke of `meros exec` is a request.
 const AGENTS_AGE_MAX: Duration = Duration::from_secs(2);
 
@@ -112,6 +114,11 @@ impl Directory {
         // Either way it is looked up.
         let _ = timeout_at(self.began + SUBSCRIPTION_WAIT, subscribed).await.map(drop);
         self.framework(name)
+    }
+
+    /// Whether a framework that has lost its lease while no master led may still be on its way here.
+    pub fn awaits_elections(&self) -> bool {
+        self.began.elapsed() < ELECTIONS_WAIT
     }
 
     /// Completes when another process leads the framework `name`.
