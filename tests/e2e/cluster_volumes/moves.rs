@@ -373,10 +373,15 @@ async fn a_full_target_disk_ends_the_move_in_either_round() {
         eprintln!("skipped: needs the right to mount");
     } else {
         let (task, large) = (cluster.writes_on(1).await, cluster.data(1).await.join("large"));
-        let (contents, full) =
-            (vec![7; 3 << 20], ["No space left", "the volume stays where it was"]);
+        let contents = vec![7; 3 << 20];
+        let check_full = |ended: Ended| {
+            check(&ended, 1, &["the volume stays where it was"]);
+            // Once the agent has the leader's policy, it keeps a reserve.
+            let causes = ["No space left", "the host's disk has no room"];
+            assert!(causes.iter().any(|cause| ended.stderr.contains(cause)), "{ended:?}");
+        };
         fs::write(&large, &contents).expect("it is ours");
-        check(&cluster.run("volume move db --to 127.0.0.2").await, 1, &full);
+        check_full(cluster.run("volume move db --to 127.0.0.2").await);
         assert_eq!(cluster.writes_on(1).await, task);
         fs::remove_file(&large).expect("it is still there");
         all_deleted(&cluster.roles.master.api).await;
@@ -384,7 +389,7 @@ async fn a_full_target_disk_ends_the_move_in_either_round() {
         let mut command = cluster.begin_held_move().await;
         fs::write(&large, &contents).expect("it is ours");
         cluster.let_task_end();
-        check(&command.ended().await, 1, &full);
+        check_full(command.ended().await);
         cluster.writes_on(1).await;
         assert!(fs::read(&large).is_ok_and(|it| it == contents));
         all_deleted(&cluster.roles.master.api).await;
