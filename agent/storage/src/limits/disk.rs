@@ -115,11 +115,12 @@ impl DiskWatch {
             if std::mem::replace(&mut was_low, is_low) != is_low {
                 self.core.send(Input::DiskLow(is_low)).await.ok()?;
             }
-            self.end_writers(&outcome, &mut counter).await;
-            self.update_gates(&outcome, &view, &writers);
+            // Mesos's rule comes first, so that a task which breaks both ends with Mesos's words.
             if self.settings.enforced {
                 self.enforce_requests(&outcome).await;
             }
+            self.end_writers(&outcome, &mut counter).await;
+            self.update_gates(&outcome, &view, &writers);
             let has_more = self.places.find_in_daemon(&mut counter.daemon_paths).await
                 || counter.trees.values().any(|it| it.walk.is_unfinished());
             self.until_due(&counter, took, has_more).await;

@@ -12,6 +12,7 @@ use meros_agent_core::Input;
 use meros_agent_core::limits::Eviction;
 use meros_link::usage::{FillingDisk, Finding, Policy, VolumeSample};
 use meros_proto::ids::ContainerId;
+use meros_runtime::private;
 use meros_runtime::sync::lock;
 use tracing::{info, warn};
 
@@ -84,7 +85,7 @@ impl Limits {
         let Some(marker) = state.marker.clone().filter(|_| has_changed) else { return };
         drop(state);
         info!(enforces, "the enforcement of quotas has changed");
-        match if enforces { fs::write(&marker, "") } else { fs::remove_file(&marker) } {
+        match if enforces { private::write(&marker, "") } else { fs::remove_file(&marker) } {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 warn!(%error, "could not record whether quotas are enforced");
             }
