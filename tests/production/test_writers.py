@@ -135,6 +135,48 @@ class Writers(Hosts):
         self.shows("status", "and so does /shop/twins: stop one of them")
         self.assertEqual(tasks(self.one, "shop/twins"), before)
 
+    def test_a_server_of_any_image_opens_the_database_of_its_mount(self) -> None:
+        with self.logs_on_failure():
+            self.start(with_docker=True)
+            self.start_postgres_from_an_image_of_another_name()
+            self.send_redis_elsewhere_by_a_script()
+
+    def start_postgres_from_an_image_of_another_name(self) -> None:
+        """The image `patroni` starts like `postgres`, but nothing in an app's definition says so."""
+        one, volume = self.one, "-v pg:/var/lib/postgresql/data"
+        if self.with_docker:
+            one.run(f"docker load --input {IMAGES}/postgres.tar && docker load --input {IMAGES}/patroni.tar")
+
+        def sql(app: str, query: str) -> str:
+            return eventually(one, f"{MEROS} exec {app} -- psql postgres://postgres:secret@127.0.0.1 -Atc '{query}'").strip()
+
+        meros(one, f"app run --name db {volume} -e POSTGRES_PASSWORD=secret --monitor 0s postgres")
+        sql("db", "create table orders as select 42")
+        self.fails(f"app run --name own {volume} patroni", "a database (PostgreSQL), and /db writes to it")
+        meros(one, "app remove db")
+
+        elsewhere = "sh -c 'export PGDATA=/tmp/new; exec docker-entrypoint.sh postgres'"
+        meros(one, f"app run --name own {volume} -e POSTGRES_PASSWORD=secret --detach patroni {elsewhere}")
+        self.shows("why own", "has started without the database in /var/lib/postgresql/data")
+        meros(one, "app remove own")
+        meros(one, f"app run --name own {volume} --monitor 0s patroni")
+        self.assertEqual(sql("own", "table orders"), "42")
+        eventually(one, f"{MEROS} exec own -- sh -c '! test -e /var/lib/postgresql/data/MEROS_MISSED'")
+        meros(one, f"app run --name db {volume} --detach postgres")
+        self.shows("why db", "where postgres (process")
+        meros(one, "app remove db")
+
+    def send_redis_elsewhere_by_a_script(self) -> None:
+        one = self.one
+        if self.with_docker:
+            one.run(f"docker load --input {IMAGES}/redis.tar")
+        one.run("mkdir -m 777 /var/lib/queue")
+        meros(one, "app run --name queue -v /var/lib/queue:/data --monitor 2s redis")
+        eventually(one, f"{MEROS} exec queue -- sh -c 'redis-cli set order 42 && redis-cli save'")
+        self.fails("app update queue --cmd 'cd /tmp; exec redis-server'", "has started without the database in /data")
+        meros(one, "app rollback queue")
+        self.assertEqual(eventually(one, f"{MEROS} exec queue -- redis-cli get order").strip(), "42")
+
     def test_a_volume_keeps_its_mode_and_its_app(self) -> None:
         with self.logs_on_failure():
             self.start(with_docker=True)

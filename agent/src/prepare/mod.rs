@@ -16,6 +16,7 @@ mod plugins;
 mod preparer;
 pub(crate) mod secrets;
 mod sent_files;
+mod server_watch;
 mod uris;
 mod volumes;
 
@@ -26,3 +27,4 @@ pub(crate) use local_paths::LocalPaths;
 pub(crate) use plugins::TaskPlugins;
 pub(crate) use preparer::{Preparations, Preparer};
 pub(crate) use sent_files::FileCopies;
+pub(crate) use server_watch::ServerWatches;

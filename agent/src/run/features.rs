@@ -28,7 +28,7 @@ use crate::dispatch::{Driver, start_runtimes};
 use crate::error::RunError;
 use crate::executor::settings::LaunchSettings;
 use crate::prepare::secrets::{Folder, SecretClient, Secrets};
-use crate::prepare::{FileCopies, GpuGrants, Hook, Inputs, LocalPaths, TaskPlugins};
+use crate::prepare::{FileCopies, GpuGrants, Hook, Inputs, LocalPaths, ServerWatches, TaskPlugins};
 use crate::usage::{self, Meter, Sampled, Source};
 
 pub(super) struct Features {
@@ -94,12 +94,18 @@ impl Features {
     }
 
     /// Downloads come last: a missing secret, volume or plugin spares them.
-    pub(super) fn hooks(&self, config: &Config, client: Arc<SecretClient>) -> Vec<Box<dyn Hook>> {
+    pub(super) fn hooks(
+        &self,
+        config: &Config,
+        client: Arc<SecretClient>,
+        tell: &mpsc::UnboundedSender<Input>,
+    ) -> Vec<Box<dyn Hook>> {
         let folder = Folder::choose(config.secrets_dir.as_deref(), self.containerizer.instance());
         vec![
             Box::new(Secrets::new(folder, client, self.places(), config.containers.userns_remap)),
             Box::new(LocalPaths),
             Box::new(Arc::clone(&self.volumes)),
+            Box::new(ServerWatches { volumes: Arc::clone(&self.volumes), core: tell.clone() }),
             Box::new(GpuGrants::new(config.gpus.clone(), self.host.work_dir.join(work_dir::GPUS))),
             Box::new(self.steps.clone()),
             Box::new(FileCopies {

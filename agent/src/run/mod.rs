@@ -165,7 +165,7 @@ async fn run_role(
         Checker::new(Arc::clone(&host), Arc::clone(&settings), features.places(), tell.clone());
     let client = SecretClient::new(link_handle.clone());
     let link = link.asking(Arc::clone(&client));
-    let hooks = features.hooks(&config, Arc::clone(&client));
+    let hooks = features.hooks(&config, Arc::clone(&client), &tell);
     let existing = recovery::existing(&found, &expected);
     let (preparer, preparations) =
         Preparer::new(hooks, settings.additions.clone(), |it| existing.contains(it), tell.clone());

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
 use http_body_util::{BodyExt as _, Limited};
 use meros_access::Subject;
 use serde_json::Value;
@@ -38,7 +39,7 @@ impl FrameworkReader<'_> {
         let exchange = async {
             let answer = ask_as(self.term, viewer, framework, path)?.await.ok()?;
             if !answer.status().is_success() {
-                return answer.status().is_client_error().then_some(Value::Null);
+                return (answer.status() == StatusCode::NOT_FOUND).then_some(Value::Null);
             }
             let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.ok()?;
             serde_json::from_slice(&body.to_bytes()).ok()

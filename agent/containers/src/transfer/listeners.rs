@@ -22,11 +22,7 @@ pub(super) struct Listener {
 
 /// Those for IPv4 first.
 pub(super) fn on_port(process: &Process, port: u16) -> Vec<Listener> {
-    let tables = ["net/tcp", "net/tcp6"].into_iter().flat_map(|it| File::open(process.path(it)));
-    let listeners = tables.flat_map(|table| {
-        BufReader::new(table).lines().skip(1).map_while(|line| parse(&line.ok()?))
-    });
-    let mut all = Vec::from_iter(listeners.filter(|it| it.address.port() == port));
+    let mut all = Vec::from_iter(in_network_of(process.pid).filter(|it| it.address.port() == port));
     if all.iter().all(|it| it.address.is_ipv6()) {
         for listener in all.iter_mut().filter(|it| it.is_on_all) {
             listener.fallback = Some((Ipv4Addr::LOCALHOST, port).into());
@@ -37,15 +33,30 @@ pub(super) fn on_port(process: &Process, port: u16) -> Vec<Listener> {
 
 /// Keeps those that the process has open, or one of its descendants or of its session.
 pub(super) fn keep_own(listeners: &mut Vec<Listener>, process: &Process) {
-    let descriptors = family_of(process.pid)
-        .into_iter()
-        .flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten());
-    let inode = |entry: fs::DirEntry| {
+    let own: HashSet<u64> = family_of(process.pid).into_iter().flat_map(sockets_of).collect();
+    listeners.retain(|it| own.contains(&it.inode));
+}
+
+/// Whether the process itself listens on any TCP port.
+pub fn listens(pid: i32) -> bool {
+    let own: HashSet<u64> = sockets_of(pid).collect();
+    !own.is_empty() && in_network_of(pid).any(|listener| own.contains(&listener.inode))
+}
+
+fn in_network_of(pid: i32) -> impl Iterator<Item = Listener> {
+    let open = move |table| File::open(format!("/proc/{pid}/net/{table}"));
+    ["tcp", "tcp6"].into_iter().flat_map(open).flat_map(|table| {
+        BufReader::new(table).lines().skip(1).map_while(|line| parse(&line.ok()?))
+    })
+}
+
+/// The inodes of the sockets that a process has open.
+fn sockets_of(pid: i32) -> impl Iterator<Item = u64> {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    descriptors.filter_map(|entry| {
         let target = fs::read_link(entry.path()).ok()?;
         target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
-    };
-    let own: HashSet<u64> = descriptors.filter_map(inode).collect();
-    listeners.retain(|it| own.contains(&it.inode));
+    })
 }
 
 fn family_of(leader: i32) -> HashSet<i32> {

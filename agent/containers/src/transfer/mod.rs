@@ -20,6 +20,7 @@ mod rights;
 
 pub use delegated::copy_through;
 pub use files::{Direction, PIECE_BYTES, Reader, Writer, copy, start};
+pub use listeners::listens;
 pub use port::{PortError, Reach, connect};
 pub use process::Process;
 pub use rights::Rights;

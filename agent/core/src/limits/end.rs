@@ -32,6 +32,8 @@ pub enum Exhausted {
     Memory,
     /// Processes and threads.
     Processes,
+    /// A database in one of its mounts: its server has started without it, or is its second one.
+    Database,
 }
 
 impl Agent {
@@ -77,7 +79,7 @@ impl Agent {
         let (reason, name) = match eviction.resource {
             Exhausted::Disk => (Reason::ContainerLimitationDisk, Some(Name::Disk)),
             Exhausted::Memory => (Reason::ContainerLimitationMemory, Some(Name::Mem)),
-            Exhausted::Processes => (Reason::ContainerLimitation, None),
+            Exhausted::Processes | Exhausted::Database => (Reason::ContainerLimitation, None),
         };
         let failed = Status::of_agent(TaskState::TaskFailed, reason, status.timestamp);
         Status {

@@ -169,6 +169,7 @@ fn an_evicted_task_fails_with_its_name_and_the_reason() {
         (Exhausted::Disk, Reason::ContainerLimitationDisk),
         (Exhausted::Memory, Reason::ContainerLimitationMemory),
         (Exhausted::Processes, Reason::ContainerLimitation),
+        (Exhausted::Database, Reason::ContainerLimitation),
     ] {
         let mut bench = Bench::registered();
         let (_, container) = bench.started(task("t"));

@@ -95,12 +95,10 @@ impl Volumes {
     async fn check_server(&self, spec: &LaunchSpec, mount: &Mount) -> Result<(), String> {
         let newcomer = Newcomer::of(spec, &mount.source, &mount.container_path);
         let Some(newcomer) = newcomer.filter(|_| !mount.read_only) else { return Ok(()) };
-        // The volume's mode decides about its own writers.
-        let may_have_others =
-            mount.is_host_path && !self.writers.has_others(&spec.container, &mount.volume);
+        let allows_others = self.writers.allows_other_servers(&mount.volume);
         let check = move || {
             newcomer.check_files()?;
-            if may_have_others { newcomer.check_servers() } else { Ok(()) }
+            if allows_others { Ok(()) } else { newcomer.check_servers() }
         };
         let checked = self.folder.run(move |_| owner::act(|| Ok(check()))).await.flatten();
         checked.map_err(|why| format!("volume '{}': {why}", mount.volume.1))

@@ -13,30 +13,42 @@ const DIRECTORIES_MAX: usize = 128;
 /// Of one directory.
 const ENTRIES_MAX: usize = 256;
 
+#[derive(Debug)]
 pub(super) struct Database {
     pub(super) name: &'static str,
     pub(super) directory: PathBuf,
 }
 
-/// The search doesn't descend into links, which a task may have pointed anywhere on the host.
-pub(super) fn find_database(volume: &Path) -> Option<Database> {
-    let (mut open, mut seen) = (VecDeque::from([(volume.to_owned(), 0)]), 1);
-    while let Some((directory, depth)) = open.pop_front() {
-        let found = database_with_files(|file| directory.join(file).symlink_metadata().is_ok());
-        if let Some(name) = found {
-            return Some(Database { name, directory });
-        }
-        if depth == DEPTH_MAX {
-            continue;
-        }
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten().take(ENTRIES_MAX);
-        let children = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-        for child in children.take(DIRECTORIES_MAX - seen) {
-            open.push_back((child.path(), depth + 1));
-            seen += 1;
-        }
+impl Database {
+    /// The database whose data directory this is.
+    pub(super) fn in_directory(directory: PathBuf) -> Option<Self> {
+        let name = database_with_files(|file| directory.join(file).symlink_metadata().is_ok())?;
+        Some(Self { name, directory })
     }
-    None
+}
+
+/// The one that is nearest to the top of the volume.
+pub(super) fn find_database(volume: &Path) -> Option<Database> {
+    directories_of(volume).find_map(Database::in_directory)
+}
+
+/// The volume itself, and then the directories in it that may have a database. The search doesn't descend into links,
+/// which a task may have pointed anywhere on the host.
+pub(super) fn directories_of(volume: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let (mut open, mut seen) = (VecDeque::from([(volume.to_owned(), 0)]), 1);
+    std::iter::from_fn(move || {
+        let (directory, depth) = open.pop_front()?;
+        if depth < DEPTH_MAX {
+            let entries = fs::read_dir(&directory).into_iter().flatten().flatten();
+            let is_directory = |entry: &fs::DirEntry| entry.file_type().is_ok_and(|it| it.is_dir());
+            let children = entries.take(ENTRIES_MAX).filter(is_directory);
+            for child in children.take(DIRECTORIES_MAX - seen) {
+                open.push_back((child.path(), depth + 1));
+                seen += 1;
+            }
+        }
+        Some(directory)
+    })
 }
 
 #[cfg(test)]

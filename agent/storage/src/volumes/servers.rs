@@ -1,28 +1,22 @@
-//! Checks a folder before a database's server gets it.
-//!
-//! PostgreSQL, Redis and MySQL make their data directory their working directory. So a running server is also found behind a
-//! link or a bind mount, and if Meros hasn't started it. MongoDB and etcd lock their files themselves.
+//! Checks a folder before a container gets it that may have a database's server.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use meros_agent_containers::containerizer::LaunchSpec;
-use meros_proto::labels::STATELESS;
-use meros_volumes::{expected_database, is_same_server, is_server, named_data_directory};
+use meros_proto::ids::ContainerId;
+use meros_volumes::{expected_database, lacks_locks, named_data_directory, server_of};
 
 use super::databases::{Database, find_database};
-use super::writers::{command_of, writer_of};
+use super::server_process::ServerProcess;
+use super::writers::{command_of, is_stateless, repository_of};
 
-/// An image with any name is taken for PostgreSQL's if it gets one of these, and a mount at a data directory.
-const POSTGRES_VARIABLES: [&str; 3] =
-    ["POSTGRES_PASSWORD", "POSTGRES_PASSWORD_FILE", "POSTGRES_HOST_AUTH_METHOD"];
-
-/// A server's container that is about to get a folder writable.
+/// A container that is about to get a folder writable, at the data directory of a database.
 #[derive(Debug, Clone)]
 pub struct Newcomer {
-    /// The name of its image or of its server.
-    server: String,
+    container: ContainerId,
+    database: &'static str,
+    /// Its image has the name of that database's server. An image of another name may have the server too.
+    is_server: bool,
     source: PathBuf,
     /// Its data directory within `source`, or `source` itself if it names none.
     folder: PathBuf,
@@ -31,30 +25,22 @@ pub struct Newcomer {
 }
 
 impl Newcomer {
-    /// `None` unless the container is expected to keep a database in the folder `source`, which it has at `path`.
+    /// `None` unless the container may keep a database in the folder `source`, which it has at `path`.
     pub fn of(spec: &LaunchSpec, source: &Path, path: &str) -> Option<Self> {
-        if spec.labels.iter().any(|label| label.key() == STATELESS && label.value() == "true") {
-            return None;
-        }
-        let writer = writer_of(spec, path);
-        let named = named_data_directory(&writer.image, &spec.env, &command_of(spec));
+        let (image, command) = (repository_of(spec), command_of(spec));
+        let expected = expected_database(&image, path, &spec.env, &command)?;
+        let named = named_data_directory(&image, &spec.env, &command);
         let within = named.map_or(Ok(Path::new("")), |named| Path::new(named).strip_prefix(path));
-        let has_variable =
-            || spec.env.iter().any(|(name, _)| POSTGRES_VARIABLES.contains(&&**name));
-        let is_at_usual_path = expected_database(&writer.image, path, &[], &[]).is_some();
-        let server = match writer.expects? {
-            _ if is_server(&writer.image) => writer.image,
-            database if is_same_server(&database.to_lowercase(), "postgres") && has_variable() => {
-                "postgres".to_owned()
-            }
-            _ => return None,
-        };
-        Some(Self {
-            server,
+        let server = server_of(&image);
+        let newcomer = Self {
+            container: spec.container.clone(),
+            database: server.or_else(|| lacks_locks(expected).then_some(expected))?,
+            is_server: server.is_some(),
             source: source.to_owned(),
             folder: source.join(within.ok()?),
-            is_at_usual_path,
-        })
+            is_at_usual_path: expected_database(&image, path, &[], &[]).is_some(),
+        };
+        (!is_stateless(spec)).then_some(newcomer)
     }
 
     /// Blocks.
@@ -63,10 +49,9 @@ impl Newcomer {
     /// It would create a new database within an existing one, or beside the one that the mount is for.
     pub fn check_files(&self) -> Result<(), String> {
         let is_own = |found: &Database| {
-            is_same_server(&self.server, &found.name.to_lowercase())
-                && (self.is_at_usual_path || found.directory == self.source)
+            found.name == self.database && (self.is_at_usual_path || found.directory == self.source)
         };
-        let is_new = !self.folder.exists();
+        let is_new = self.is_server && !self.folder.exists();
         let Some(found) = is_new.then(|| find_database(&self.source)).flatten().filter(is_own)
         else {
             return Ok(());
@@ -88,18 +73,12 @@ impl Newcomer {
     /// A server of the same kind works there.
     pub fn check_servers(&self) -> Result<(), String> {
         let found = find_database(&self.folder).map(|found| found.directory);
-        let folders =
-            Vec::from_iter(found.iter().chain([&self.folder]).filter_map(|it| identity(it)));
-        let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let running = processes.find_map(|process| {
-            let name = fs::read_to_string(process.path().join("comm")).ok()?;
-            // The name comes first, since another program's directory may be on a file system that hangs.
-            let is_rival = is_same_server(&self.server, name.trim_end())
-                && folders.contains(&identity(&process.path().join("cwd"))?);
-            is_rival
-                .then(|| format!("{} (process {})", name.trim_end(), process.file_name().display()))
+        let mut others = ServerProcess::all_of(self.database)
+            .filter(|server| !server.is_in_pod_of(&self.container));
+        let rival = others.find(|server| {
+            found.iter().chain([&self.folder]).any(|directory| server.works_in(directory))
         });
-        running.map_or(Ok(()), |server| {
+        rival.map_or(Ok(()), |server| {
             Err(format!(
                 "it would be a second writer of the database in {}, where {server} runs already. Stop that \
                  server, give each its own folder, or mount it read-only (:ro)",
@@ -109,17 +88,18 @@ impl Newcomer {
     }
 }
 
-fn identity(folder: &Path) -> Option<(u64, u64)> {
-    fs::metadata(folder).ok().map(|found| (found.dev(), found.ino()))
-}
-
 #[cfg(test)]
 mod tests {
-    use std::io::{Read as _, Write as _};
+    use std::fs;
     use std::os::unix::fs::symlink;
-    use std::process::{Command, Stdio};
 
+    use super::super::server_process::stand_in::StandIn;
     use super::*;
+
+    fn newcomer(database: &'static str, source: PathBuf, folder: PathBuf) -> Newcomer {
+        let container = ContainerId::parse("new").unwrap();
+        Newcomer { container, database, is_server: true, source, folder, is_at_usual_path: true }
+    }
 
     #[test]
     fn no_new_database_begins_within_another_one_or_beside_that_of_its_mount() {
@@ -136,8 +116,7 @@ mod tests {
                 fs::create_dir_all(source.join(existing)).unwrap();
                 fs::write(source.join(existing).join("PG_VERSION"), "17").unwrap();
             }
-            let newcomer =
-                Newcomer { server: "postgres".to_owned(), source, folder, is_at_usual_path };
+            let newcomer = Newcomer { is_at_usual_path, ..newcomer("PostgreSQL", source, folder) };
             assert_eq!(newcomer.check_files().is_err(), is_refused, "{existing:?}");
             fs::create_dir_all(&newcomer.folder).unwrap();
             assert_eq!(newcomer.check_files(), Ok(()));
@@ -152,29 +131,13 @@ mod tests {
         fs::create_dir(at("other")).unwrap();
         fs::write(at("db/18/docker/PG_VERSION"), "18").unwrap();
         symlink(at("db"), at("link")).unwrap();
-        symlink("/bin/sh", at("postgres")).unwrap();
-        let mut command = Command::new(at("postgres"));
-        command.args(["-c", "echo; read line"]).current_dir(at("db/18/docker"));
-        let mut server = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        server.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
-        let check = |server: &str, folder| {
-            Newcomer {
-                server: server.to_owned(),
-                source: at(folder),
-                folder: at(folder),
-                is_at_usual_path: true,
-            }
-            .check_servers()
-        };
+        let server = StandIn::start("postgres", &at("db/18/docker"), "");
+        let check = |database, folder| newcomer(database, at(folder), at(folder)).check_servers();
 
-        let refusal = check("library/postgres", "link").unwrap_err();
-        assert!(refusal.contains(&format!("postgres (process {})", server.id())), "{refusal}");
-        assert_eq!(
-            (check("library/postgres", "other"), check("library/redis", "db")),
-            (Ok(()), Ok(()))
-        );
-        server.stdin.take().unwrap().write_all(b"\n").unwrap();
-        server.wait().unwrap();
-        assert_eq!(check("library/postgres", "link"), Ok(()));
+        let refusal = check("PostgreSQL", "link").unwrap_err();
+        assert!(refusal.contains(&format!("postgres (process {})", server.pid())), "{refusal}");
+        assert_eq!((check("PostgreSQL", "other"), check("Redis", "db")), (Ok(()), Ok(())));
+        drop(server);
+        assert_eq!(check("PostgreSQL", "link"), Ok(()));
     }
 }

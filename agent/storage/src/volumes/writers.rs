@@ -13,7 +13,7 @@ use meros_agent_containers::containerizer::LaunchSpec;
 use meros_images::owner;
 use meros_link::volumes::{WriterNews, WriterVerdict};
 use meros_proto::ids::ContainerId;
-use meros_proto::labels::APP;
+use meros_proto::labels::{APP, STATELESS};
 use meros_runtime::sync::lock;
 use meros_volumes::{Writer, WriterReport, expected_database, is_server};
 use tokio::sync::Notify;
@@ -83,11 +83,7 @@ enum Admission {
 
 /// Describes a container that has a volume writable at `path`.
 pub(super) fn writer_of(spec: &LaunchSpec, path: &str) -> Writer {
-    let image = spec.info.as_ref().and_then(|info| {
-        let own = || Some(info.mesos.as_ref()?.image.as_ref()?.docker.as_ref()?.name());
-        info.docker.as_ref().map(|docker| docker.image()).or_else(own)
-    });
-    let image = image.map(Writer::repository_of).unwrap_or_default();
+    let image = repository_of(spec);
     let app = spec.labels.iter().find(|label| label.key() == APP);
     Writer {
         app: app.map(|label| label.value().to_owned()).unwrap_or_default(),
@@ -95,6 +91,19 @@ pub(super) fn writer_of(spec: &LaunchSpec, path: &str) -> Writer {
         image,
         ..unknown_writer(&spec.container, path)
     }
+}
+
+/// The repository of its image. Empty if it has none.
+pub(super) fn repository_of(spec: &LaunchSpec) -> String {
+    let image = spec.info.as_ref().and_then(|info| {
+        let own = || Some(info.mesos.as_ref()?.image.as_ref()?.docker.as_ref()?.name());
+        info.docker.as_ref().map(|docker| docker.image()).or_else(own)
+    });
+    image.map(Writer::repository_of).unwrap_or_default()
+}
+
+pub(super) fn is_stateless(spec: &LaunchSpec) -> bool {
+    spec.labels.iter().any(|label| label.key() == STATELESS && label.value() == "true")
 }
 
 pub(super) fn command_of(spec: &LaunchSpec) -> Vec<&str> {
@@ -120,13 +129,9 @@ impl Writers {
         Self { ledger: Mutex::new(ledger), ..Self::default() }
     }
 
-    /// Whether a container other than this one writes to a volume.
-    pub(super) fn has_others(&self, container: &ContainerId, name: &Name) -> bool {
-        let ledger = lock(&self.ledger);
-        ledger
-            .by_volume
-            .get(name)
-            .is_some_and(|it| it.writers.iter().any(|(id, _)| id != container))
+    /// Whether the mode of a volume lets a database in it have several servers. It must have an admitted writer.
+    pub(super) fn allows_other_servers(&self, name: &Name) -> bool {
+        lock(&self.ledger).by_volume.get(name).is_some_and(|written| !written.is_recorded)
     }
 
     /// A container has ended, or won't start.

@@ -128,11 +128,14 @@ impl RunSpec {
 
     /// Whether one of its containers is expected to have a database at `path`.
     pub(crate) fn has_database_at(&self, path: &str) -> bool {
-        self.tasks().any(|task| {
-            let repository = task.repository().unwrap_or_default();
-            let variables = Vec::from_iter(task.env.clone());
-            expected_database(&repository, path, &variables, &task.command_line()).is_some()
-        })
+        self.tasks().any(|task| task.database_at(path).is_some())
+    }
+
+    /// The database that this app, or this container of a pod, is expected to have at `path`.
+    pub(crate) fn database_at(&self, path: &str) -> Option<&'static str> {
+        let repository = self.repository().unwrap_or_default();
+        let variables = Vec::from_iter(self.env.clone());
+        expected_database(&repository, path, &variables, &self.command_line())
     }
 
     /// Whether the name of one of its images is that of a database.
@@ -140,7 +143,7 @@ impl RunSpec {
         self.tasks().filter_map(Self::repository).any(|repository| is_server(&repository))
     }
 
-    fn repository(&self) -> Option<String> {
+    pub(crate) fn repository(&self) -> Option<String> {
         self.container.as_ref()?.image().map(Writer::repository_of)
     }
 }

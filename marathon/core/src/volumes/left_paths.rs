@@ -1,7 +1,7 @@
 //! Remembers on which hosts removed apps have left data in host paths, so that a new app goes on with it.
 //!
-//! A new instance is tied to such a host if it belongs to an app of the same id with the same path, or if it keeps a
-//! database there. Constraints that exclude the host ask for a new start.
+//! A new instance is tied to such a host if it has the same path, as after a rename. For an app of the same id, and for
+//! a database, a path above or below that one will do. Constraints that exclude the host ask for a new start.
 //!
 //! The rows count toward no namespace's space. They are few, and a namespace needs a privilege for host paths.
 
@@ -113,8 +113,9 @@ fn continues(
 ) -> bool {
     let spec = &instance.spec;
     let is_among = |own: PathBuf, paths: &[PathBuf]| paths.iter().any(|it| overlap(&own, it));
-    let has_same_files =
-        *earlier.app() == spec.id && spec.host_paths().any(|own| is_among(own, &left.paths));
+    let has_same_files = spec.host_paths().any(|own| {
+        left.paths.contains(&own) || (*earlier.app() == spec.id && is_among(own, &left.paths))
+    });
     left.number == instance.number().unwrap_or(0)
         && marathon.objects.table().namespace_of_role(&left.role) == marathon.namespace_of(spec)
         && (has_same_files || spec.host_databases().any(|own| is_among(own, &left.databases)))

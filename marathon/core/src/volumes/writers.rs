@@ -18,7 +18,8 @@ const STOP_FIRST: UpgradeStrategy =
 /// A writable mount of a named volume.
 pub(crate) struct Write<'a> {
     pub(crate) volume: &'a NamedVolume,
-    image: Option<&'a str>,
+    /// The app, or the container of a pod.
+    task: &'a RunSpec,
     pub(crate) path: &'a str,
 }
 
@@ -28,8 +29,9 @@ impl Write<'_> {
         Writer {
             instance: instance.to_owned(),
             app: app.to_string(),
-            image: self.image.map(Writer::repository_of).unwrap_or_default(),
+            image: self.task.repository().unwrap_or_default(),
             path: self.path.to_owned(),
+            expects: self.task.database_at(self.path).map(str::to_owned),
             ..Writer::default()
         }
     }
@@ -37,19 +39,16 @@ impl Write<'_> {
 
 impl RunSpec {
     pub(crate) fn writes(&self) -> Vec<Write<'_>> {
-        fn image(spec: &RunSpec) -> Option<&str> {
-            spec.container.as_ref()?.image()
-        }
         let mut all = Vec::new();
         for own in self.volumes() {
             let VolumeSource::Named(volume) = &own.source else { continue };
             if self.pod.is_none() && !own.read_only {
-                all.push(Write { volume, image: image(self), path: &own.container_path });
+                all.push(Write { volume, task: self, path: &own.container_path });
             }
             for container in self.containers() {
                 let mounts = container.mounts.iter();
                 for mount in mounts.filter(|it| it.volume == own.container_path && !it.read_only) {
-                    all.push(Write { volume, image: image(&container.task), path: &mount.path });
+                    all.push(Write { volume, task: &container.task, path: &mount.path });
                 }
             }
         }

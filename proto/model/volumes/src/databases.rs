@@ -1,5 +1,5 @@
-//! Recognizes the data of databases, which two servers must never open at once. Their own lock files name a process
-//! id, which means nothing in another container.
+//! Recognizes the data of databases, which two servers must never open at once. PostgreSQL's lock file names a
+//! process id, which means nothing in another container.
 
 use std::path::Path;
 
@@ -16,6 +16,10 @@ struct Signs {
     variable: Option<&'static str>,
     /// The names of its server and its images, and the option of that server that names its data directory.
     option: (&'static [&'static str], &'static str),
+    /// A file that its server keeps open. Without one, the server makes the data directory its working directory.
+    open_file: Option<&'static str>,
+    /// Its server has the kernel lock the files, which keeps a second one out from any container.
+    locks_files: bool,
 }
 
 impl Signs {
@@ -40,6 +44,8 @@ const ALL: [Signs; 6] = [
         images: &[],
         variable: Some("PGDATA"),
         option: (&["postgres", "postgresql", "pg_ctl", "postgis", "pgvector", "timescaledb"], "-D"),
+        open_file: None,
+        locks_files: false,
     },
     Signs {
         name: "MariaDB",
@@ -48,6 +54,8 @@ const ALL: [Signs; 6] = [
         images: &[("mariadb", "/var/lib/mysql")],
         variable: None,
         option: (&["mariadb", "mariadbd"], "--datadir"),
+        open_file: None,
+        locks_files: true,
     },
     Signs {
         name: "MySQL",
@@ -56,6 +64,8 @@ const ALL: [Signs; 6] = [
         images: &[],
         variable: None,
         option: (&["mysql", "mysqld"], "--datadir"),
+        open_file: None,
+        locks_files: true,
     },
     Signs {
         name: "MongoDB",
@@ -64,6 +74,8 @@ const ALL: [Signs; 6] = [
         images: &[("mongo", "/data/db")],
         variable: None,
         option: (&["mongo", "mongod", "mongodb"], "--dbpath"),
+        open_file: Some("WiredTiger.lock"),
+        locks_files: true,
     },
     Signs {
         name: "Redis",
@@ -72,6 +84,8 @@ const ALL: [Signs; 6] = [
         images: &[("redis", "/data"), ("valkey", "/data")],
         variable: None,
         option: (&["redis", "redis-server", "valkey", "valkey-server"], "--dir"),
+        open_file: None,
+        locks_files: false,
     },
     Signs {
         name: "etcd",
@@ -80,6 +94,8 @@ const ALL: [Signs; 6] = [
         images: &[],
         variable: Some("ETCD_DATA_DIR"),
         option: (&["etcd"], "--data-dir"),
+        open_file: Some("member/snap/db"),
+        locks_files: true,
     },
 ];
 
@@ -88,8 +104,18 @@ pub fn database_with_files(has_file: impl Fn(&str) -> bool) -> Option<&'static s
     ALL.iter().find(|signs| signs.files.iter().any(|file| has_file(file))).map(|signs| signs.name)
 }
 
+/// The file in the data directory that the server of `database` keeps open. `None`: that is its working directory.
+pub fn open_file_of(database: &str) -> Option<&'static str> {
+    ALL.iter().find(|signs| signs.name == database)?.open_file
+}
+
+/// Whether nothing in the server of `database` keeps a second one in another container from its files.
+pub fn lacks_locks(database: &str) -> bool {
+    ALL.iter().any(|signs| signs.name == database && !signs.locks_files)
+}
+
 /// The database whose server is in an image repository, or is a program, of this name.
-fn server_of(name: &str) -> Option<&'static str> {
+pub fn server_of(name: &str) -> Option<&'static str> {
     let name = name.rsplit('/').next()?.trim_end_matches(|it: char| it.is_ascii_digit());
     ALL.iter().find(|signs| signs.option.0.contains(&name)).map(|signs| signs.name)
 }

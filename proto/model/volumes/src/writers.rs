@@ -25,7 +25,7 @@ const TEXT_CHARS_MAX: usize = 256;
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// Any number. For a database, only one of each app and of each image repository.
+    /// Any number. For a database, only one of each app and of each image repository, and none that may be a second server.
     #[default]
     Auto,
     /// Any number.
@@ -128,6 +128,23 @@ impl Writer {
         self.is_twin_of(other) || (has_same_path && (is_unknown(self) || is_unknown(other)))
     }
 
+    /// Whether `candidate` may be a second server beside this one. An image of any name may have a server, so it counts
+    /// if it has the volume at the data directory of a database without locks.
+    ///
+    /// The reverse holds only between hosts. On one host the agent sees whether a server runs, so that a helper with a
+    /// writable mount keeps no database from starting.
+    fn excludes(&self, candidate: &Self) -> bool {
+        let is_server_for = |server: &Self, other: &Self| {
+            let database = other.expects.as_deref().filter(|name| crate::lacks_locks(name));
+            database.is_some() && crate::server_of(&server.image) == database
+        };
+        let is_distant =
+            !self.disk.is_empty() && !candidate.disk.is_empty() && self.disk != candidate.disk;
+        let is_rival = (self.expects.is_some() && is_server_for(self, candidate))
+            || (is_distant && is_server_for(candidate, self));
+        self.may_be_twin_of(candidate) || (self.instance != candidate.instance && is_rival)
+    }
+
     fn title(&self) -> String {
         match self.app.is_empty() {
             true => format!("the container {}", self.instance),
@@ -159,7 +176,7 @@ impl WriterReport {
         let mut running = running.to_vec();
         // Those that may be in the candidate's way must not be cut off.
         running.sort_by_key(|writer| {
-            candidate.map(|new| (!new.may_be_twin_of(writer), new.instance == writer.instance))
+            candidate.map(|new| (!writer.excludes(new), new.instance == writer.instance))
         });
         Self {
             database: database.map(str::to_owned),
@@ -184,7 +201,7 @@ impl Writing {
     pub fn conflict(&self, running: &Writer, candidate: &Writer) -> Option<WriterConflict> {
         let database = match self.mode {
             Mode::SingleWriter if running.instance != candidate.instance => None,
-            Mode::Auto if running.may_be_twin_of(candidate) => Some(self.database.clone()?),
+            Mode::Auto if running.excludes(candidate) => Some(self.database.clone()?),
             _ => return None,
         };
         Some(WriterConflict { writer: running.title(), database })
@@ -318,6 +335,29 @@ mod tests {
                 result.is_ok()
             };
             assert_eq!(candidates.each_ref().map(is_admitted), admitted, "{mode:?} {found:?}");
+        }
+    }
+
+    #[test]
+    fn an_image_of_any_name_at_the_data_directory_may_be_a_second_server() {
+        let at_data = |instance: &str, image, database: &str, disk: &str| Writer {
+            expects: Some(database.to_owned()),
+            disk: disk.to_owned(),
+            ..writer(instance, &format!("/{instance}"), image)
+        };
+        let writing = Writing { database: Some("any".to_owned()), ..Writing::default() };
+        for (running, candidate, database, disk, is_refused) in [
+            ("postgres", "team/db", "PostgreSQL", "a", true),
+            ("valkey/valkey", "team/cache", "Redis", "a", true),
+            ("mysql", "percona/xtrabackup", "MySQL", "a", false),
+            ("team/db", "postgres", "PostgreSQL", "a", false),
+            ("team/db", "postgres", "PostgreSQL", "b", true),
+        ] {
+            let (first, second) =
+                (at_data("1", running, database, "a"), at_data("2", candidate, database, disk));
+            assert_eq!(writing.conflict(&first, &second).is_some(), is_refused, "{second:?}");
+            let elsewhere = Writer { expects: None, ..second };
+            assert!(disk == "b" || writing.conflict(&first, &elsewhere).is_none());
         }
     }
 

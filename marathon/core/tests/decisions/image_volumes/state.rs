@@ -550,7 +550,8 @@ fn an_app_that_is_created_again_returns_to_its_host_paths() {
         (&database, database.clone(), true),
         (&replicas, replicas.clone(), true),
         (&database, on_host("/b", "postgres", 1, POSTGRES_DATA), true),
-        (&notes, on_host("/b", "notes", 1, "/data"), false),
+        (&notes, on_host("/b", "notes", 1, "/data"), true),
+        (&notes, with_host_path(with_image("/b", "notes", 1), "/srv", "/data"), false),
         (&database, stateless(database.clone()), false),
     ] {
         println!("{} after {} of {:?}", second.id, first.instances, first.container);

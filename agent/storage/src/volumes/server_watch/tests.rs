@@ -1,0 +1,130 @@
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use super::super::server_process::stand_in::StandIn;
+use super::*;
+
+/// The folders `data` and `other` are mounts, and `image` is not.
+struct Host(TempDir);
+
+impl Host {
+    /// `script` makes the files that are there before the task.
+    fn with(script: &str) -> Self {
+        let host = Self(tempfile::tempdir().unwrap());
+        let script = format!("mkdir data other image; {script}");
+        let made = Command::new("sh").args(["-ec", &script]).current_dir(host.0.path()).status();
+        assert!(made.unwrap().success(), "{script}");
+        host
+    }
+
+    /// Only `data` is at the path of a data directory.
+    fn watch(&self, allows_other_servers: bool) -> ServerWatch {
+        let folders = ["data", "other"].map(|name| Folder {
+            source: self.0.path().join(name),
+            path: format!("/{name}"),
+            is_for_database: name == "data",
+            allows_other_servers,
+        });
+        // The clock of files is a few milliseconds behind.
+        let watch = Plan { folders: folders.into() }.begin().unwrap();
+        std::thread::sleep(Duration::from_millis(20));
+        watch
+    }
+
+    fn start(&self, server: &str, script: &str) -> Finding {
+        let mut watch = self.watch(false);
+        let server = StandIn::start(server, self.0.path(), script);
+        watch.look(server.pid(), false)
+    }
+}
+
+fn postgres_in(directory: &str) -> String {
+    format!(
+        "mkdir -p {directory}; [ -e {directory}/PG_VERSION ] || touch {directory}/PG_VERSION; cd {directory}"
+    )
+}
+
+#[test]
+fn a_server_must_open_the_database_of_its_mount_unless_the_user_has_made_room_for_another() {
+    for (old, before, during, new, missed) in [
+        ("data", "", "", "data", None),
+        ("data", "", "", "image", Some("/data")),
+        ("data", "", "", "data/pgdata", Some("/data")),
+        ("data", "", "", "other", Some("/data")),
+        ("data/18/docker", "", "", "data/19/docker", Some("/data/18/docker")),
+        ("other/a", "", "", "other/b", Some("/other/a")),
+        ("other/a", "", "", "image", Some("/other/a")),
+        // The user has made the folder, or has had a database there before.
+        ("other/a", "mkdir other/b", "", "other/b", None),
+        ("data/old", "touch image/PG_VERSION", "", "image", None),
+        // A backup, and two upgrades.
+        ("other/base", "", "", "data", None),
+        ("data/18/docker", "", "touch data/18/docker/postmaster.pid", "data/19/docker", None),
+        ("data", "", "mkdir data/old; mv data/PG_VERSION data/old", "data/new", None),
+    ] {
+        let host = Host::with(&format!("({})\n{before}", postgres_in(old)));
+        let finding = host.start("postgres", &format!("{during}\n{}", postgres_in(new)));
+        match (&finding, missed) {
+            (Finding::Fault(why), Some(path)) => {
+                assert!(why.contains(&format!(" {path}, ")), "{why}");
+            }
+            (Finding::Fine, None) => {}
+            _ => panic!("from {old} to {new}: {finding:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_missed_database_is_missed_at_each_start_until_a_server_opens_it() {
+    let host = Host::with(&postgres_in("data/18/docker"));
+    for (release, is_fine) in [(19, false), (19, false), (18, true), (19, true)] {
+        let finding = host.start("postgres", &postgres_in(&format!("data/{release}/docker")));
+        assert_eq!(finding == Finding::Fine, is_fine, "{release}: {finding:?}");
+        let files = fs::read_dir(host.0.path().join("data/18/docker")).unwrap();
+        assert_eq!(files.count(), if is_fine { 1 } else { 2 });
+    }
+}
+
+#[test]
+fn each_kind_of_server_shows_its_directory_in_its_own_way() {
+    for (server, file, opens) in [
+        ("redis-server", "dump.rdb", "cd DIR"),
+        ("mysqld", "ibdata1", "cd DIR; touch ibdata1"),
+        ("mongod", "WiredTiger", "exec 3>>DIR/WiredTiger.lock"),
+        ("etcd", "member/wal", "mkdir -p DIR/member/snap; exec 3>>DIR/member/snap/db"),
+    ] {
+        let host = Host::with(&format!("mkdir data/member; touch data/{file}"));
+        let finding = host.start(server, &opens.replace("DIR", "image"));
+        assert!(matches!(finding, Finding::Fault(_)), "{server}: {finding:?}");
+        assert_eq!(host.start(server, &opens.replace("DIR", "data")), Finding::Fine, "{server}");
+    }
+}
+
+#[test]
+fn jobs_other_programs_and_servers_that_take_no_clients_are_left_alone() {
+    let host = Host::with(&postgres_in("data"));
+    assert_eq!(host.start("redis-server", "cd image"), Finding::Undecided);
+    assert_eq!(host.start("pgbackrest", "cd image"), Finding::Undecided);
+    assert_eq!(host.start("postgres", "cd image; exec 2>/dev/null"), Finding::Undecided);
+    let mut watch = host.watch(false);
+    let job = StandIn::start("postgres", host.0.path(), &postgres_in("image"));
+    assert_eq!(watch.look(job.pid(), true), Finding::Fine);
+}
+
+#[test]
+fn of_two_servers_in_one_directory_the_later_one_ends() {
+    let host = Host::with("mkdir data/a; touch data/a/dump.rdb");
+    let start = || StandIn::start("redis-server", host.0.path(), "cd data/a");
+    let (first, second) = (start(), start());
+    assert_eq!(host.watch(false).look(first.pid(), false), Finding::Fine);
+    assert_eq!(host.watch(true).look(second.pid(), false), Finding::Fine);
+    let Finding::Fault(why) = host.watch(false).look(second.pid(), true) else { panic!() };
+    assert!(
+        why.contains(&format!("/data/a, where redis-server (process {})", first.pid())),
+        "{why}"
+    );
+    assert_eq!(host.start("redis-server", "mkdir data/b; cd data/b"), Finding::Fine);
+}
