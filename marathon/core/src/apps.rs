@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use meros_api::workload::own_fields::{Effect, OwnField};
 use meros_objects::kinds::route::Rule;
 use meros_placement::{Constraint, Placement};
 use meros_proto::labels;
@@ -51,9 +52,6 @@ pub use restart::RestartPolicy;
 pub use rollout::{Rollback, Rollout, Share, Traffic};
 pub use secrets::{SecretSource, Secrets};
 pub(crate) use state::is_scratch;
-
-/// The labels that hold the text of `budget`, `placement` and `ordered`.
-const RULE_LABELS: [&str; 3] = [labels::DISRUPTION_BUDGET, labels::PLACEMENT, labels::ORDERED];
 
 /// The definition of an app or a pod. The core says "app" for both where they don't differ.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -251,7 +249,7 @@ impl RunSpec {
         alike.placement.rebalance = self.placement.rebalance;
         alike.is_idle = self.is_idle;
         alike.copy_live_settings(self);
-        alike.copy_labels(self, &RULE_LABELS);
+        alike.copy_labels(self, &Vec::from_iter(OwnField::labels_with(Effect::Rule)));
         *self != alike
     }
 
@@ -259,7 +257,8 @@ impl RunSpec {
     pub(crate) fn rules_differ(&self, other: &Self) -> bool {
         (self.budget, self.placement.rebalance) != (other.budget, other.placement.rebalance)
             || self.ordered != other.ordered
-            || RULE_LABELS.iter().any(|it| self.labels.get(*it) != other.labels.get(*it))
+            || OwnField::labels_with(Effect::Rule)
+                .any(|it| self.labels.get(it) != other.labels.get(it))
     }
 
     /// The image and its options, for an app that runs in Docker.

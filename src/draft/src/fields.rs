@@ -1,5 +1,6 @@
 //! What the fields of apps, pods and jobs hold, as far as reading a file depends on it.
 
+use meros_api::workload::own_fields::OwnField;
 use serde_json::{Number, Value};
 
 use crate::units::{cpus, duration, has_unit, mebibytes};
@@ -9,7 +10,7 @@ const MAPS: [&str; 4] = ["env", "environment", "labels", "options"];
 /// They hold text or lists of it.
 const TEXTS: &str = "acceptedResourceRoles affinity antiAffinity app args argv cmd constraints \
     containerPath dependencies description destPath endpoint field hostPath id image jobs key name \
-    namespace network path portName priorityClass query role user value";
+    namespace network path portName query role user value";
 
 /// Whether a value below these keys is text, also if it looks like a number or a switch.
 pub fn is_text(keys: &[&str]) -> bool {
@@ -19,7 +20,10 @@ pub fn is_text(keys: &[&str]) -> bool {
         [.., "spec", "text" | "data" | "clientId" | "ports"] => true,
         // In a pod. A job's `task.shell` is a switch.
         [.., "command", "shell"] => true,
-        [.., key] => TEXTS.split_whitespace().any(|it| it == *key),
+        [.., key] => {
+            TEXTS.split_whitespace().any(|it| it == *key)
+                || OwnField::named(key).is_some_and(OwnField::is_text)
+        }
         [] => false,
     }
 }

@@ -1,20 +1,23 @@
 //! Live settings: routes, autoscaling and a canary's traffic. They belong to no revision, and no deployment locks them.
 
+use meros_api::workload::own_fields::{Effect, OwnField};
 use meros_objects::kinds::route::Rule;
-use meros_proto::labels::{AUTOSCALE, FORMER_ROUTES, ROLLOUT, ROUTES};
+use meros_proto::labels::{AUTOSCALE, FORMER_ROUTES, ROUTES};
 use serde_json::json;
 
 use super::RunSpec;
 
 /// They hold the settings' text. The other parts of a rollout are compared as fields.
-const LABELS: [&str; 4] = [ROUTES, FORMER_ROUTES, AUTOSCALE, ROLLOUT];
+fn live_labels() -> impl Iterator<Item = &'static str> {
+    OwnField::labels_with(Effect::Live).chain([FORMER_ROUTES])
+}
 
 impl RunSpec {
     /// Whether `other` has other live settings, be it only in words.
     pub fn live_settings_differ(&self, other: &Self) -> bool {
         (&self.routes, &self.autoscale, &self.traffic)
             != (&other.routes, &other.autoscale, &other.traffic)
-            || LABELS.iter().any(|it| self.labels.get(*it) != other.labels.get(*it))
+            || live_labels().any(|it| self.labels.get(it) != other.labels.get(it))
     }
 
     /// This earlier definition with the routes of `current`, and with its autoscaling if that fits.
@@ -81,7 +84,7 @@ impl RunSpec {
         self.routes.clone_from(&from.routes);
         self.autoscale.clone_from(&from.autoscale);
         self.traffic.clone_from(&from.traffic);
-        self.copy_labels(from, &LABELS);
+        self.copy_labels(from, &Vec::from_iter(live_labels()));
     }
 
     /// Only where it is, which may be in a pod's containers too.

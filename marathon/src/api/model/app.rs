@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_api::workload::own_fields::OwnField;
 use meros_marathon_core::apps::{
     ExecutorResources, Fetch, Limit, PortDefinition, ResourceLimits, SecretSource,
 };
@@ -227,7 +228,7 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
         version: fields.optional("version", text),
         has_more_than_version: fields
             .names()
-            .any(|name| name != "id" && name != "version" && KNOWN.contains(&name)),
+            .any(|name| KNOWN.contains(&name) || OwnField::named(name).is_some()),
     };
     if let Some(docker) = body.container.as_ref().and_then(|it| it.docker.as_ref()) {
         let options = docker.parameters.iter().map(|it| &*it.key);
@@ -239,11 +240,10 @@ pub(crate) fn app(at: At<'_>) -> Option<AppBody> {
     Some(body)
 }
 
-/// Every field that may be sent: what isn't here is ignored as if it weren't there.
+/// Marathon's own fields, without `id` and `version`. An unknown one is ignored as if it weren't there.
 const KNOWN: &[&str] = &[
     "acceptedResourceRoles",
     "args",
-    "autoscale",
     "backoffFactor",
     "backoffSeconds",
     "check",
@@ -253,13 +253,10 @@ const KNOWN: &[&str] = &[
     "cpus",
     "dependencies",
     "disk",
-    "disruptionBudget",
     "env",
     "executor",
     "executorResources",
     "fetch",
-    "global",
-    "priorityClass",
     "gpus",
     "healthChecks",
     "instances",
@@ -269,8 +266,6 @@ const KNOWN: &[&str] = &[
     "maxLaunchDelaySeconds",
     "mem",
     "networks",
-    "ordered",
-    "placement",
     "portDefinitions",
     "ports",
     "readinessChecks",
@@ -278,8 +273,6 @@ const KNOWN: &[&str] = &[
     "residency",
     "resourceLimits",
     "role",
-    "rollout",
-    "routes",
     "secrets",
     "taskKillGracePeriodSeconds",
     "tty",

@@ -1,15 +1,11 @@
-//! `rollout`, `placement`, `disruptionBudget`, `global`, `ordered`, `routes` and `autoscale`, which Marathon doesn't have.
-//!
-//! They are kept and shown as labels. Marathon's clients fail on fields that they don't know, or
-//! drop them when they send an app back; labels pass through all of them.
+//! Reads and checks the [fields that Marathon doesn't have](OwnField).
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use meros_api::workload::own_fields::OwnField;
 use meros_marathon_core::apps::{Rollback, Rollout, RunSpec, Traffic, UpgradeStrategy};
 use meros_placement::Operator;
-use meros_proto::labels::DISRUPTION_BUDGET as BUDGET;
-use meros_proto::labels::{AUTOSCALE, GLOBAL, ORDERED, PLACEMENT, ROLLOUT, ROUTES};
 use meros_proto::spans;
 use meros_service::http::ApiError;
 use meros_service::json::{
@@ -32,46 +28,39 @@ const LABEL_VALUES_MAX: usize = 1_000;
 pub(crate) type Extensions = Vec<(&'static str, Option<String>)>;
 
 pub(crate) fn read(fields: &Fields<'_>) -> Extensions {
-    let rollout = fields.optional("rollout", |at| rollout(at.clone()).map(|_| at.value()));
-    let rollout = rollout.map(|given| (ROLLOUT, unless_empty(given).then(|| given.to_string())));
-    let placement =
-        fields.optional("placement", |at| placement::read(at.clone()).map(|_| at.value()));
-    let placement =
-        placement.map(|given| (PLACEMENT, unless_empty(given).then(|| given.to_string())));
-    let budget =
-        fields.optional("disruptionBudget", |at| budget::read(at.clone()).map(|_| at.value()));
-    let budget = budget.map(|given| (BUDGET, unless_empty(given).then(|| given.to_string())));
-    let global =
-        fields.optional("global", boolean).map(|given| (GLOBAL, given.then(|| given.to_string())));
-    let ordered = fields.optional("ordered", |at| {
-        Some((ORDERED, ordered::read(at.clone())?.map(|_| at.value().to_string())))
-    });
-    let routes = fields.optional("routes", |at| routes::read(at.clone()).map(|_| at.value()));
-    let routes = routes.map(|given| (ROUTES, unless_empty(given).then(|| given.to_string())));
-    let autoscale = fields.optional("autoscale", |at| {
-        Some((AUTOSCALE, autoscale::read(at.clone())?.map(|_| at.value().to_string())))
-    });
-    rollout
-        .into_iter()
-        .chain(placement)
-        .chain(budget)
-        .chain(global)
-        .chain(ordered)
-        .chain(routes)
-        .chain(autoscale)
-        .chain(priority_class(fields))
-        .collect()
+    let given = |field: OwnField| {
+        fields.optional(field.name(), |at| Some((field.label(), label_of(field, at)?.0)))
+    };
+    OwnField::ALL.into_iter().filter_map(given).collect()
 }
 
-/// The label of `priorityClass`. Tasks carry it as it is, so it isn't JSON.
-fn priority_class(fields: &Fields<'_>) -> Option<(&'static str, Option<String>)> {
-    let name = fields.optional("priorityClass", |at| match at.value().as_str() {
+/// The value of a label. `None` removes it.
+struct Label(Option<String>);
+
+/// `None` if the field has a fault.
+fn label_of(field: OwnField, at: At<'_>) -> Option<Label> {
+    let value = at.value();
+    let is_set = match field {
+        OwnField::Rollout => rollout(at).map(|_| unless_empty(value))?,
+        OwnField::Placement => placement::read(at).map(|_| unless_empty(value))?,
+        OwnField::DisruptionBudget => budget::read(at).map(|_| unless_empty(value))?,
+        OwnField::Global => boolean(at)?,
+        OwnField::Ordered => ordered::read(at)?.is_some(),
+        OwnField::Routes => routes::read(at).map(|_| unless_empty(value))?,
+        OwnField::Autoscale => autoscale::read(at)?.is_some(),
+        OwnField::PriorityClass => !priority_class(&at)?.is_empty(),
+    };
+    let text = value.as_str().filter(|_| field.is_text());
+    Some(Label(is_set.then(|| text.map_or_else(|| value.to_string(), str::to_owned))))
+}
+
+fn priority_class(at: &At<'_>) -> Option<String> {
+    match at.value().as_str() {
         Some(name) if name.is_empty() || check_priority_class(name).is_ok() => {
             Some(name.to_owned())
         }
         _ => at.explained("error.pattern", "a name of 1 to 63 of a-z, 0-9 and -"),
-    })?;
-    Some((PRIORITY_CLASS_LABEL, Some(name).filter(|name| !name.is_empty())))
+    }
 }
 
 /// Puts `given` into the labels of `spec`, and sets its fields from its labels.
@@ -80,14 +69,36 @@ pub(crate) fn apply(given: Extensions, spec: &mut RunSpec, faults: &mut Faults) 
         spec.labels.remove(label);
         spec.labels.extend(value.map(|value| (label.to_owned(), value)));
     }
-    (spec.rollout, spec.traffic) = of_label(spec, ROLLOUT, rollout, faults).unwrap_or_default();
-    spec.routes = of_label(spec, ROUTES, routes::read, faults).unwrap_or_default();
-    spec.autoscale = of_label(spec, AUTOSCALE, autoscale::read, faults).flatten().map(Box::new);
-    let given = of_label(spec, PLACEMENT, placement::read, faults).unwrap_or_default();
-    spec.placement = placement::resolve(given, spec);
-    spec.budget = of_label(spec, BUDGET, budget::read, faults).flatten();
-    spec.global = of_label(spec, GLOBAL, boolean, faults).unwrap_or(false);
-    spec.ordered = of_label(spec, ORDERED, ordered::read, faults).flatten();
+    for field in OwnField::ALL {
+        set_from_label(field, spec, faults);
+    }
+}
+
+fn set_from_label(field: OwnField, spec: &mut RunSpec, faults: &mut Faults) {
+    let label = field.label();
+    match field {
+        OwnField::Rollout => {
+            (spec.rollout, spec.traffic) =
+                of_label(spec, label, rollout, faults).unwrap_or_default();
+        }
+        OwnField::Placement => {
+            let given = of_label(spec, label, placement::read, faults).unwrap_or_default();
+            spec.placement = placement::resolve(given, spec);
+        }
+        OwnField::DisruptionBudget => {
+            spec.budget = of_label(spec, label, budget::read, faults).flatten();
+        }
+        OwnField::Global => spec.global = of_label(spec, label, boolean, faults).unwrap_or(false),
+        OwnField::Ordered => spec.ordered = of_label(spec, label, ordered::read, faults).flatten(),
+        OwnField::Routes => {
+            spec.routes = of_label(spec, label, routes::read, faults).unwrap_or_default();
+        }
+        OwnField::Autoscale => {
+            spec.autoscale = of_label(spec, label, autoscale::read, faults).flatten().map(Box::new);
+        }
+        // Tasks carry the label itself.
+        OwnField::PriorityClass => {}
+    }
 }
 
 fn of_label<T>(

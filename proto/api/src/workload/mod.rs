@@ -8,6 +8,7 @@ mod app;
 mod container;
 mod field;
 mod job;
+pub mod own_fields;
 mod pod;
 mod rule;
 

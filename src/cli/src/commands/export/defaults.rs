@@ -3,23 +3,11 @@
 //! For apps and jobs these are guesses, which the caller has the server confirm. Sizes always stay, since their defaults
 //! are a namespace's setting.
 
+use meros_api::workload::own_fields::OwnField;
 use meros_draft::json::{items, text};
 use meros_objects::Kind;
-use meros_proto::labels::{
-    AUTOSCALE, DISRUPTION_BUDGET, FORMER_ROUTES, GLOBAL, IMAGE, ORDERED, PLACEMENT, ROLLOUT, ROUTES,
-};
+use meros_proto::labels::{FORMER_ROUTES, IMAGE};
 use serde_json::{Value, json};
-
-/// Marathon shows these fields as labels with JSON.
-const FIELDS_IN_LABELS: [(&str, &str); 7] = [
-    ("autoscale", AUTOSCALE),
-    ("disruptionBudget", DISRUPTION_BUDGET),
-    ("global", GLOBAL),
-    ("ordered", ORDERED),
-    ("placement", PLACEMENT),
-    ("rollout", ROLLOUT),
-    ("routes", ROUTES),
-];
 
 /// Of an app or pod, from the shortest to the complete one.
 pub(super) fn forms_of_app(definition: Value) -> Vec<Value> {
@@ -153,7 +141,8 @@ fn without(mut value: Value, names: &[&str]) -> Value {
 }
 
 fn with_fields(mut app: Value) -> Value {
-    for (field, label) in FIELDS_IN_LABELS {
+    for field in OwnField::ALL.into_iter().filter(|field| !field.is_text()) {
+        let (field, label) = (field.name(), field.label());
         if let Ok(value) = serde_json::from_str(text(&app["labels"][label])) {
             app[field] = value;
             app["labels"] = without(app["labels"].take(), &[label]);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use meros_api::workload::own_fields::OwnField;
 use meros_api::workload::{App, Endpoint, Pod, PodConstraint, PodContainer, Port, Variable};
 use meros_cli_shared::failure::Failure;
 use meros_draft::Draft;
@@ -11,20 +12,13 @@ use serde_json::{Value, json};
 
 use super::{Edit, Flags, Found};
 
-/// Fields of an app, and where a pod has the same values.
-const IN_POD: [(&str, &str); 12] = [
+/// Marathon's fields of an app, and where a pod has the same values.
+const IN_POD: [(&str, &str); 5] = [
     ("instances", "/scaling/instances"),
     ("labels", "/labels"),
     ("upgradeStrategy", "/scheduling/upgrade"),
     ("backoffSeconds", "/scheduling/backoff/backoff"),
     ("backoffFactor", "/scheduling/backoff/backoffFactor"),
-    ("global", "/global"),
-    ("rollout", "/rollout"),
-    ("routes", "/routes"),
-    ("autoscale", "/autoscale"),
-    ("placement", "/placement"),
-    ("disruptionBudget", "/disruptionBudget"),
-    ("priorityClass", "/priorityClass"),
 ];
 
 /// The same for a container of a pod.
@@ -48,6 +42,7 @@ pub(super) fn edit(flags: &Flags, before: Found) -> Result<Edit, Failure> {
     let index = chosen_container(flags, &stored)?;
     let container = format!("/containers/{index}");
     let mut places = Vec::from_iter(IN_POD.map(|(field, place)| (field, place.to_owned())));
+    places.extend(OwnField::ALL.map(|field| (field.name(), format!("/{}", field.name()))));
     places.extend(IN_CONTAINER.map(|(field, place)| (field, format!("{container}{place}"))));
     let mut app = as_app(&stored, index);
     if flags.container.is_some() {
