@@ -256,6 +256,23 @@ Rule:
     redirectToHttps: {type: boolean}
     hsts: {type: boolean}
     sticky: {type: boolean}
+    redirectTo: {type: string}
+    requestHeaders: {type: object, additionalProperties: {type: string}}
+    responseHeaders: {type: object, additionalProperties: {type: string}}
+    compress: {type: boolean}
+    maintenance: {type: boolean}
+    maintenancePage: {type: string}
+    errorPage: {type: string}
+    login:
+      type: object
+      properties:
+        users: {type: array, items: {type: string}}
+        secret: {type: string}
+        hashes: {type: array, items: {type: string}}
+        realm: {type: string}
+        app: {type: string}
+        path: {type: string}
+        headers: {type: array, items: {type: string}}
 Autoscale:
   type: object
   properties:
@@ -584,7 +601,7 @@ QueueItem:
       items:
         type: object
         properties:
-          reason: {enum: [volume, namedVolume, full, outdated, backoff, affinity, unsupported, secret, openPort, database, space]}
+          reason: {enum: [volume, namedVolume, full, outdated, backoff, affinity, unsupported, secret, openPort, restored, database, space]}
           everywhere: {type: boolean, description: No agent can run its tasks}
           message: {type: string}
           agentId: {type: string}

@@ -11,6 +11,7 @@ use meros_marathon_core::records::{self, Record};
 use meros_marathon_core::{Marathon, RecoverError};
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::network_pool::NetworkPool;
+use meros_objects::kinds::pause::Pause;
 use meros_objects::kinds::route::Route;
 use meros_objects::{Kind, Spec};
 use meros_plugin_api::Plugins;
@@ -66,7 +67,8 @@ impl Framework for MarathonFramework {
         preview_path: "/v2/preview/",
     };
     const USES_GPUS: bool = true;
-    const OPTIONAL_KINDS: &'static [Kind] = &[Route::KIND, Domain::KIND, NetworkPool::KIND];
+    const OPTIONAL_KINDS: &'static [Kind] =
+        &[Route::KIND, Domain::KIND, NetworkPool::KIND, Pause::KIND];
 
     type Core = Marathon;
     type Input = Input;
@@ -98,10 +100,13 @@ impl Framework for MarathonFramework {
     fn start(
         &self,
         term: Arc<Term>,
-        core: Marathon,
+        mut core: Marathon,
         store: RecordStore<Record>,
         mut calls: CallSender,
     ) -> io::Result<Started<Input>> {
+        if self.config.service.state != meros_service::StateIn::File {
+            core.await_objects();
+        }
         let (replies, responder) = PendingReplies::new();
         let (prober, asked) = Prober::new();
         let (routes, writes) = mpsc::channel(route_writer::WAITING_MAX);

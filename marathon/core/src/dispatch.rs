@@ -106,6 +106,7 @@ impl Core for Marathon {
         while let Some(timer) = self.timers.take_due(now.mono) {
             self.act_on(now, timer, out);
         }
+        crate::instances::strays::review(self, out);
         self.settle(now, out);
         self.review_circles();
         self.refresh_demand(now);

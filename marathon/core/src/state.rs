@@ -27,6 +27,7 @@ use crate::health::serving::Reported;
 use crate::instances::kill::Kills;
 use crate::instances::registry::Registry;
 use crate::instances::restarts::Restarts;
+use crate::instances::strays::Strays;
 use crate::launch_queue::LaunchQueue;
 use crate::offers::Offer;
 use crate::offers::demand::ReportedDemand;
@@ -69,6 +70,7 @@ pub struct Marathon {
     pub(crate) reconciler: Reconciler,
     pub(crate) instances: Registry,
     pub(crate) kills: Kills,
+    pub(crate) strays: Strays,
     pub(crate) releases: Releases,
     pub(crate) left_paths: AllLeftPaths,
     pub(crate) overdue: Overdue,
@@ -142,6 +144,7 @@ impl Marathon {
             reconciler: Reconciler::default(),
             instances: Registry::default(),
             kills: Kills::default(),
+            strays: Strays::default(),
             releases: Releases::default(),
             left_paths: AllLeftPaths::new(),
             overdue: Overdue::default(),

@@ -137,7 +137,12 @@ impl<'a> Explainer<'a> {
         }
         let needs_no_offer = matches!(
             reasons.first(),
-            Some(Reason::Secret { .. } | Reason::OpenPort { .. } | Reason::StoreLimit)
+            Some(
+                Reason::Secret { .. }
+                    | Reason::OpenPort { .. }
+                    | Reason::Paused { .. }
+                    | Reason::StoreLimit
+            )
         );
         if !needs_no_offer {
             reasons.insert(0, of_offers(item, self.now));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meros_proto::ids::{AgentId, TaskId};
+use meros_proto::ids::TaskId;
 use meros_proto::time::Now;
 
 use super::{Goal, Instance, InstanceId};
@@ -114,13 +114,6 @@ impl Marathon {
                 let there = there.filter_map(|it| self.kills.waiting.take(&it.task.as_ref()?.id));
                 neighbours.extend(there.take(room));
             }
-        }
-    }
-
-    /// Kills a task that belongs to no instance. Told once: it will turn up again if it is missed.
-    pub(crate) fn kill_stray(&mut self, task: TaskId, agent: Option<AgentId>, out: &mut Out) {
-        if self.connection.is_up() {
-            out.effect(Effect::Call(Call::Kill { task, agent, grace: None }));
         }
     }
 

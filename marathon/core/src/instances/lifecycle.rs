@@ -19,7 +19,7 @@ use super::TaskUpdate;
 use super::attempts::Exit;
 use super::dead_hosts::is_replaced;
 use super::goal::BULK_MIN;
-use super::{Condition, End, Goal, Instance, InstanceId, RunTime, Task};
+use super::{Condition, End, Goal, Instance, InstanceId, RunTime, Task, strays};
 use crate::events::EventKind;
 use crate::output::{Call, Effect};
 use crate::records::Record;
@@ -54,11 +54,11 @@ impl Marathon {
                 }
             }
             _ if !condition.is_terminal() && condition != Condition::Unreachable => {
-                self.kill_stray(update.task.clone(), update.agent.clone(), out);
+                strays::found(self, &update, out);
             }
             (None, _) if condition.is_terminal() => {
                 // What isn't named as ours is no instance of ours: no one waits to hear of it.
-                if let Some(instance) = id {
+                if let Some(instance) = id.clone() {
                     let app = instance.app().clone();
                     let event = EventKind::UnknownInstanceTerminated { instance, app, condition };
                     self.publish(now, event, out);
@@ -66,6 +66,9 @@ impl Marathon {
             }
             // Its instance has another task by now, or nobody can reach it.
             _ => {}
+        }
+        if let Some(id) = id.filter(|_| condition.is_terminal()) {
+            strays::forget(self, id.app(), &update.task);
         }
         self.unpin_volumes(&update);
         self.keep_place(now, &update);

@@ -24,6 +24,7 @@ pub(crate) mod registry;
 pub(crate) mod rejoined_hosts;
 pub mod restarts;
 pub(crate) mod slots;
+pub(crate) mod strays;
 pub(crate) mod tally;
 mod unreachable;
 pub(crate) mod victims;

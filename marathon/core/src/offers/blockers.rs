@@ -54,6 +54,8 @@ pub enum Blocker {
     Secret(String),
     /// A port would go around the login of a route, as this says.
     OpenPort(String),
+    /// A task that is newer than the restored definition still runs, as this says.
+    Restored(String),
     /// Its namespace has no space in the store for another instance.
     Space,
     /// The runtimes of some agents can't run its tasks.
@@ -83,6 +85,7 @@ impl Blocker {
             Self::Absent(app) => Reason::Affinity { app: app.to_string() },
             Self::Secret(why) => Reason::Secret { why },
             Self::OpenPort(why) => Reason::OpenPort { why },
+            Self::Restored(why) => Reason::Paused { why },
             Self::Space => Reason::StoreLimit,
             Self::Unsupported { why, agents, is_final } => {
                 Reason::Unsupported { why, agents, everywhere: is_final }
@@ -147,7 +150,7 @@ impl Marathon {
             .chain(outages)
             .map(|(why, agents)| Blocker::Unsupported { why, agents, is_final });
         let secret = self.waiting_specs(&spec.id).find_map(|it| self.missing_secret(it));
-        let secret = secret.map(Blocker::Secret).into_iter();
+        let secret = secret.map(Blocker::Secret);
         let lacks_space =
             self.footprints.waiting.contains_key(&spec.id) || self.vacancies.lacks_space(&spec.id);
         let open_port = self.waiting_specs(&spec.id).find_map(|it| way_around(self, it));
@@ -155,7 +158,9 @@ impl Marathon {
         let needs_host = spec.has_host_database()
             && self.instances.of(&spec.id).any(|it| it.is_scheduled() && !it.has_state());
         let databases = needs_host.then(|| host_databases::excluded_hosts(self, spec));
-        secret
+        let restored = self.strays.why_held(&spec.id).map(Blocker::Restored).into_iter();
+        restored
+            .chain(secret)
             .chain(open_port.map(Blocker::OpenPort))
             .chain(lacks_space.then_some(Blocker::Space))
             .chain(unsupported)

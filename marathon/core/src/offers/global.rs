@@ -202,6 +202,7 @@ impl Marathon {
             || !self.may_use(open)
             || self.waits_for_secret(now, spec)
             || self.waits_for_route(spec)
+            || self.strays.holds(&spec.id)
         {
             return Some(Cause::Awaited);
         }

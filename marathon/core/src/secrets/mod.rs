@@ -161,6 +161,7 @@ impl Marathon {
         self.queue.delays().holds(now.mono, spec)
             || self.waits_for_secret(now, spec)
             || self.waits_for_route(spec)
+            || self.strays.holds(&spec.id)
     }
 
     pub(crate) fn waits_for_secret(&self, now: Now, spec: &RunSpec) -> bool {

@@ -35,6 +35,7 @@ mod queue;
 mod readiness;
 mod rebalancing;
 mod removals;
+mod restored;
 mod revisions;
 mod rollouts;
 mod routes;

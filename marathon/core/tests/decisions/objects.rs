@@ -63,6 +63,10 @@ impl Objects {
         });
     }
 
+    pub(crate) fn remove_key(&mut self, key: Key) {
+        self.change(Event::Remove(key));
+    }
+
     pub(crate) fn remove_namespace(&mut self, name: &str) {
         self.change(Event::Remove(Key::of::<Namespace>("", name)));
     }

@@ -84,6 +84,7 @@ fn blocker(blocker: &Blocker) -> Value {
         }
         Blocker::Secret(_) => return json!({"reason": "secret", "message": blocker.to_string()}),
         Blocker::OpenPort(why) => return json!({"reason": "openPort", "message": why}),
+        Blocker::Restored(why) => return json!({"reason": "restored", "message": why}),
         Blocker::Database(why) => return json!({"reason": "database", "message": why}),
         Blocker::Space => return json!({"reason": "space", "message": blocker.to_string()}),
         Blocker::Absent(app) => {

@@ -1,7 +1,7 @@
 //! The pause of backups, scheduled jobs, alerts and ACME orders.
 //!
 //! A restored cluster may be a drill, and its state is old. So it starts with this object, and changes nothing outside
-//! of itself until an operator removes it.
+//! of itself until an operator removes it. Marathon meanwhile kills no task that is newer than the backup.
 
 use std::sync::Arc;
 
