@@ -27,6 +27,9 @@ const URGENT: [(ProblemKind, &str); 7] = [
     (ProblemKind::Usage, "disk filling"),
 ];
 const URGENT_DELAY: Duration = Duration::from_secs(20);
+/// An operator has asked for these states of an agent. They are sent only once they seem to be forgotten.
+const PLANNED: [&str; 3] = ["deactivated", "draining", "drained"];
+const PLANNED_DELAY: Duration = Duration::from_hours(24);
 
 /// The most alerts of a receiver. One more counts the others.
 const ALERTS_MAX: usize = 100;
@@ -95,6 +98,10 @@ impl Tracker {
 
     /// The delay hides deployments and restarts, which neither stop a disk nor silence a role.
     fn delay_of(&self, alert: &Alert) -> Duration {
+        let is_planned = |state: &String| PLANNED.contains(&state.as_str());
+        if alert.kind == ProblemKind::Agent.name() && alert.states.iter().all(is_planned) {
+            return self.delay.max(PLANNED_DELAY);
+        }
         let is_urgent = URGENT.iter().any(|(kind, state)| {
             kind.name() == alert.kind && alert.states.iter().any(|own| own == state)
         });
@@ -290,6 +297,23 @@ mod tests {
                 opened.resize(alerts.len(), second);
             }
             assert_eq!((opened, &*alerts[0].name), (expected.to_vec(), "node1"));
+        }
+    }
+
+    #[test]
+    fn a_drain_is_sent_only_after_a_day() {
+        let (mut tracker, mut alerts) = (Tracker::new(Duration::from_secs(60)), Vec::new());
+        for (hour, state, expected) in [
+            (0, "draining", 0),
+            (1, "drained", 0),
+            (2, "drained, unreachable", 0),
+            (23, "drained", 0),
+            (25, "drained", 1),
+        ] {
+            let problems = vec![Problem::new(ProblemKind::Agent, "node1", state, "why")];
+            let observation = Observation { problems, incomplete: Vec::new() };
+            tracker.observe(at(hour * 3600), &observation, &mut alerts);
+            assert_eq!(alerts.len(), expected, "{hour}");
         }
     }
 

@@ -8,6 +8,7 @@ use meros_api::gateways::GatewayView;
 use meros_api::hosts::Trouble;
 use meros_api::networks::{Host, Networks};
 use meros_master_core::Snapshot;
+use meros_master_core::registry::Activity;
 use meros_objects::problem::{Problem, ProblemKind};
 use meros_services::liveness::Brake;
 
@@ -64,7 +65,14 @@ pub(super) fn of_agents(
         };
         let registered = agent.registered.map(|agent| agent.spec.hostname.to_string());
         let hostname = registered.or_else(recorded).unwrap_or_else(|| id.to_owned());
-        let problem = |detail| Problem::new(ProblemKind::Agent, &hostname, state, detail).about(id);
+        // A host is drained in order to be switched off.
+        let activity = || api.masters.read_state(|it| it.state().activity(agent.id)).ok().flatten();
+        let shown = match is_absent(state) && matches!(activity(), Some(Activity::Drained(_))) {
+            true => format!("drained, {state}"),
+            false => state.to_owned(),
+        };
+        let problem =
+            |detail| Problem::new(ProblemKind::Agent, &hostname, &shown, detail).about(id);
         all.extend(agents::trouble(id, state).map(problem));
         agents.insert(id, Agent { hostname, state });
     }
