@@ -48,6 +48,14 @@ pub(crate) fn body_of<E: Display>(
     pieces.map(|piece| piece.map_err(|error| error.to_string())).fuse().boxed()
 }
 
+pub(crate) fn check_size(bytes: u64) -> Result<(), BlobError> {
+    if bytes > BLOB_BYTES_MAX {
+        let why = format!("a layer or file can have at most {} GiB", BLOB_BYTES_MAX >> 30);
+        return Err(BlobError::TooLarge(why));
+    }
+    Ok(())
+}
+
 impl Partial {
     /// Creates the file, or goes on at its end. Blocks.
     pub(crate) fn open(files: &Files, path: &Path) -> io::Result<Self> {
@@ -69,10 +77,7 @@ impl Partial {
         let mut batch = next_batch(&mut body).await?;
         while !batch.is_empty() {
             let bytes = partial.bytes + batch.len() as u64;
-            if bytes > BLOB_BYTES_MAX {
-                let why = format!("a layer or file can have at most {} GiB", BLOB_BYTES_MAX >> 30);
-                return Err(BlobError::TooLarge(why));
-            }
+            check_size(bytes)?;
             check(bytes)?;
             let writing = spawn_blocking(move || partial.append(&batch).map(|()| partial));
             let next = next_batch(&mut body).await;

@@ -65,7 +65,7 @@ impl Controller for Receivers {
         let most = if namespace.is_empty() { OF_CLUSTER_MAX } else { OF_NAMESPACE_MAX };
         match table.get(&new.key) {
             None if table.total(self.kind.name, namespace).count >= most => {
-                Err(ObjectError::Forbidden(format!("there are {most} receivers: remove one")))
+                Err(ObjectError::Conflict(format!("there are {most} receivers: remove one")))
             }
             Some(old) if old.spec["type"] != new.spec["type"] => {
                 Err(ObjectError::Conflict(format!("the type of the {} can't be changed", new.key)))

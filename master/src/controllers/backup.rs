@@ -30,7 +30,7 @@ impl Controller for Backups {
         let old = table.get(&new.key).and_then(|it| it.backup());
         let is_full = table.total(self.0.name, namespace).count >= BACKUPS_MAX;
         if old.is_none() && is_full && table.rules(namespace).is_some() {
-            return Err(ObjectError::Forbidden(format!("{namespace} has {BACKUPS_MAX} backups")));
+            return Err(ObjectError::Conflict(format!("{namespace} has {BACKUPS_MAX} backups")));
         }
         let (mut status, now) = (new.backup_status(), transaction.now);
         let mut planned = status.clone();

@@ -14,12 +14,15 @@ pub struct ReproducibleArchive<W: Write> {
     builder: Builder<W>,
     folder_mode: u32,
     keeps_times: bool,
+    /// The size of the files so far, and its limit.
+    bytes: u64,
+    bytes_max: u64,
 }
 
 impl<W: Write> ReproducibleArchive<W> {
-    /// All folders get `folder_mode`.
-    pub fn new(output: W, folder_mode: u32) -> Self {
-        Self { builder: Builder::new(output), folder_mode, keeps_times: false }
+    /// All folders get `folder_mode`. The files from the disk may have `bytes_max` together, a number of GiB.
+    pub fn new(output: W, folder_mode: u32, bytes_max: u64) -> Self {
+        Self { builder: Builder::new(output), folder_mode, keeps_times: false, bytes: 0, bytes_max }
     }
 
     /// Gives the paths below each `top` their modification times, for programs such as `make` that compare those.
@@ -31,10 +34,17 @@ impl<W: Write> ReproducibleArchive<W> {
     /// listed. Only `top` itself is followed if it is a link. Sockets and devices are left out.
     ///
     /// # Errors
-    /// They name the file.
+    /// They name the file. Files that are too large together are refused before any is read.
     pub fn add(&mut self, name: &Path, top: &Path, below: &[PathBuf]) -> io::Result<()> {
         let failed = |path: &Path, error| about(path.display().to_string(), error);
         let real = fs::canonicalize(top).map_err(|error| failed(top, error))?;
+        let paths = below.iter().map(|relative| top.join(relative)).chain([real.clone()]);
+        let files = paths.flat_map(fs::symlink_metadata).filter(fs::Metadata::is_file);
+        self.bytes = files.map(|file| file.len()).fold(self.bytes, u64::saturating_add);
+        if self.bytes > self.bytes_max {
+            let why = format!("the files have more than {} GiB", self.bytes_max >> 30);
+            return Err(failed(top, io::Error::other(why)));
+        }
         self.add_entry(name, &real, false).map_err(|error| failed(top, error))?;
         below.iter().try_for_each(|relative| {
             let path = top.join(relative);
@@ -110,4 +120,22 @@ fn header(kind: EntryType, mode: u32, bytes: u64) -> Header {
     header.set_gid(0);
     header.set_mtime(0);
     header
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_beyond_the_limit_are_refused_before_anything_is_written() {
+        let folder = tempfile::tempdir().unwrap();
+        let names = ["a", "b"].map(PathBuf::from);
+        for name in &names {
+            File::create(folder.path().join(name)).unwrap().set_len((1 << 29) + 1).unwrap();
+        }
+        let mut archive = ReproducibleArchive::new(Vec::new(), 0o755, 1 << 30);
+        let refusal = archive.add(Path::new("top"), folder.path(), &names).unwrap_err();
+        assert!(refusal.to_string().ends_with("the files have more than 1 GiB"), "{refusal}");
+        assert!(archive.finish().unwrap().iter().all(|byte| *byte == 0));
+    }
 }

@@ -71,7 +71,7 @@ pub(super) async fn begin(
         let upload = blobs.begin_upload(repository.namespace).await?;
         return Ok(progress(StatusCode::ACCEPTED, repository, &upload, 0));
     };
-    blobs.store(repository.namespace, &digest, upload_of(&mut request), Blob::default()).await?;
+    blobs.store(repository.namespace, &digest, upload_of(&mut request)?, Blob::default()).await?;
     Ok(created(repository.path(format_args!("blobs/{digest}")), &digest))
 }
 
@@ -85,7 +85,7 @@ pub(super) async fn go_on(
     let range = request.headers.get(CONTENT_RANGE).and_then(|it| it.to_str().ok());
     let offset =
         range.and_then(|it| it.trim_start_matches("bytes ").split('-').next()?.parse().ok());
-    let body = upload_of(&mut request);
+    let body = upload_of(&mut request)?;
     match request.method {
         Method::GET | Method::HEAD => {
             Ok(progress(StatusCode::NO_CONTENT, repository, &upload, upload.lock().await?.bytes))

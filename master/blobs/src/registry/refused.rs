@@ -7,11 +7,13 @@ use std::future::ready;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use http::header::CONTENT_LENGTH;
 use meros_master_term::request::Request;
 use meros_runtime::spawn::spawn;
 use tokio::time::timeout;
 
-use crate::partial::{Body, body_of};
+use crate::BlobError;
+use crate::partial::{Body, body_of, check_size};
 
 const DISCARDING_MAX: Duration = Duration::from_secs(30);
 
@@ -26,8 +28,12 @@ impl Drop for Rest {
     }
 }
 
-/// The request's body. What isn't read of it is discarded.
-pub(super) fn upload_of(request: &mut Request) -> Body {
+/// The request's body. What isn't read of it is discarded. One that declares too many bytes is refused at once.
+pub(super) fn upload_of(request: &mut Request) -> Result<Body, BlobError> {
+    let declared =
+        request.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+    let rest = Rest(Some(body_of(request.take_pieces())));
+    check_size(declared.unwrap_or(0))?;
     let next = async |mut rest: Rest| {
         let piece = rest.0.as_mut()?.next().await;
         if piece.is_none() {
@@ -35,5 +41,5 @@ pub(super) fn upload_of(request: &mut Request) -> Body {
         }
         Some((piece?, rest))
     };
-    stream::unfold(Rest(Some(body_of(request.take_pieces()))), next).fuse().boxed()
+    Ok(stream::unfold(rest, next).fuse().boxed())
 }

@@ -22,11 +22,11 @@ pub struct Settings {
     /// The most that one task has
     #[arg(long, value_name = "AMOUNTS", value_parser = AmountChanges::parse)]
     max_task: Option<AmountChanges>,
-    /// The most apps, instances, jobs, frameworks, tasks, processes, host-ports, secrets, secret-bytes, networks, network-rules, tokens, stores or store-bytes, as in
+    /// The most apps, instances, jobs, frameworks, tasks, processes, host-ports, secrets, secret-bytes, networks, network-rules, tokens, stores, store-bytes or image-bytes, as in
     /// apps:20,store-bytes:64m. The others stay
     #[arg(long, value_name = "NAME:NUMBER", value_delimiter = ',', value_parser = limit)]
     limit: Vec<(Limit, u64)>,
-    /// Its privileges: host-paths, host-network, host-namespaces, devices, capabilities, cached-images, or host for
+    /// Its privileges: host-paths, host-network, host-namespaces, devices, capabilities, cached-images, build, or host for
     /// all, which amounts to root on every agent
     #[arg(long, value_name = "PRIVILEGES", value_parser = list::<Privilege>)]
     allow: Option<BTreeSet<Privilege>>,

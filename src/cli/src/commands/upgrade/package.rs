@@ -27,7 +27,11 @@ impl PackageFile {
 pub fn read_package(path: &Path) -> Result<Vec<u8>, Failure> {
     let failed = |why: String| Failure::new(format!("--package {}: {why}", path.display()));
     let mut bytes = Vec::new();
-    let read = |file: File| file.take(PACKAGE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
+    // A pipe has no size, so the reading has a limit too.
+    let read = |file: File| match usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX) {
+        size if size > PACKAGE_BYTES_MAX => Ok(size),
+        _ => file.take(PACKAGE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes),
+    };
     match File::open(path).and_then(read).map_err(|error| failed(error.to_string()))? {
         0 => Err(failed("it is empty".to_owned())),
         1..=PACKAGE_BYTES_MAX => Ok(bytes),

@@ -1,7 +1,7 @@
 //! Something to upload: a layer, a configuration, or an archive of files.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Read, Seek, Write};
+use std::io::{self, BufWriter, Read, Seek};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use meros_archive::{ReproducibleArchive, Selection};
 use meros_volumes::SentFiles;
 use ring::digest::{Context, SHA256};
 
-/// The most that is packed of a folder.
+/// The most that is packed of a folder, so that a forgotten folder of data doesn't fill the disk.
 const PACKED_BYTES_MAX: u64 = 4 << 30;
 const READ_BYTES: u64 = 1 << 20;
 
@@ -20,9 +20,6 @@ pub struct Part {
     pub bytes: u64,
     pub digest: String,
 }
-
-/// Fails at the limit, so that a forgotten folder of data doesn't fill the disk.
-pub struct Limited(BufWriter<File>, u64);
 
 impl Part {
     /// Packs a file or folder that a container is to mount. A container that may write there needn't be root for it.
@@ -42,12 +39,12 @@ impl Part {
 
     pub fn pack(
         folder_mode: u32,
-        fill: impl FnOnce(&mut ReproducibleArchive<Limited>) -> io::Result<()>,
+        fill: impl FnOnce(&mut ReproducibleArchive<BufWriter<File>>) -> io::Result<()>,
     ) -> io::Result<Self> {
-        let output = Limited(BufWriter::new(tempfile::tempfile()?), PACKED_BYTES_MAX);
-        let mut archive = ReproducibleArchive::new(output, folder_mode);
+        let output = BufWriter::new(tempfile::tempfile()?);
+        let mut archive = ReproducibleArchive::new(output, folder_mode, PACKED_BYTES_MAX);
         fill(&mut archive)?;
-        let mut file = archive.finish()?.0.into_inner()?;
+        let mut file = archive.finish()?.into_inner()?;
         file.rewind()?;
         Self::of_rest(file.take(u64::MAX))
     }
@@ -76,20 +73,6 @@ impl Part {
     pub fn read(&self, offset: u64, most: u64) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; most.min(self.bytes.saturating_sub(offset)) as usize];
         self.file.read_exact_at(&mut bytes, self.start + offset).map(|()| bytes)
-    }
-}
-
-impl Write for Limited {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.0.write(bytes)?;
-        let too_large =
-            || io::Error::other(format!("the files have more than {} GiB", PACKED_BYTES_MAX >> 30));
-        self.1 = self.1.checked_sub(written as u64).ok_or_else(too_large)?;
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
     }
 }
 
