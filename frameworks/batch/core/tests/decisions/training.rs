@@ -1,6 +1,7 @@
 //! Runs that wait for other runs, orders for single indexes, and the sums of use.
 
 use meros_batch_core::run::{RunId, RunResult};
+use meros_proto::v1::TaskState;
 use serde_json::{Value, json};
 
 use crate::world::World;
@@ -62,6 +63,23 @@ fn use_is_summed_once_whatever_fails_over() {
     assert_eq!((&*line.account.month, &*line.account.namespace), ("2030-01", "default"));
     assert!((line.amounts.cpu_seconds - 200.0).abs() < 2.0, "{line:?}");
     assert!((line.amounts.memory_gib_seconds - 50.0).abs() < 1.0, "{line:?}");
+}
+
+/// A single server loses the framework together with the task.
+#[test]
+fn an_attempt_that_is_lost_with_its_host_stays_in_the_sums() {
+    for state in [TaskState::TaskGone, TaskState::TaskUnknown, TaskState::TaskDropped] {
+        let mut world = World::with(&[json!({"task": {"cmd": "work", "cpus": 2}})]);
+        world.start("a");
+        world.pass(50);
+        let task = world.running()[0].clone();
+        world.restart();
+        world.report(&task, state, "the host has restarted");
+        world.pass(1);
+        world.restart();
+        let seconds: f64 = world.batch.usage().lines().map(|line| line.amounts.cpu_seconds).sum();
+        assert!((100.0..106.0).contains(&seconds), "{state:?}: {seconds}");
+    }
 }
 
 /// The sample has a gang that waits, a run that waits for that, and the use of an ended one.
