@@ -96,7 +96,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "zk",
         Value,
         Refused(
-            "there is no ZooKeeper: one master runs, and agents are told where with --master HOST:PORT",
+            "there is no ZooKeeper: masters elect their own leader, and agents find them with --master HOST:PORT",
         ),
     ),
     flag("zk_session_timeout", Value, Idle("there is no ZooKeeper")),

@@ -1,11 +1,9 @@
-//! Old command lines, and that `docs/flags.md` says what the binary does.
+//! Old command lines, and that `docs/reference/flags.md` says what the binary does.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 
-use clap::Command;
-
-use crate::mesos_flags::{Fate, Flag, Takes, Translated, own_flag, table_of, translate};
+use crate::mesos_flags::{Fate, Translated, own_flag, table_of, translate};
 
 fn translated(line: &str, variables: &[(&str, &str)]) -> Result<Translated, String> {
     let variables: BTreeMap<&str, &str> = variables.iter().copied().collect();
@@ -106,37 +104,31 @@ fn a_value_may_be_in_a_file() {
     assert_eq!(found.arguments, ["agent", "--attributes=rack:r1"]);
 }
 
-/// The table of `docs/flags.md` for a verb.
+/// The table of the manual for a verb: the flags that aren't built, with a row for each reason.
 fn documented(verb: &str) -> String {
     let command = crate::command();
     let command = command.find_subcommand(verb).expect("a verb of ours");
-    let rows = table_of(verb).expect("a verb of Mesos's").iter().map(|flag| row(command, flag));
-    format!("| flag | | |\n| --- | --- | --- |\n{}", rows.collect::<String>())
-}
-
-fn row(command: &Command, flag: &Flag) -> String {
-    let no = if flag.takes == Takes::Switch { "[no-]" } else { "" };
-    let older = flag.older.map(|older| format!(", `--{no}{older}`")).unwrap_or_default();
-    let (state, text) = match (own_flag(command, flag.name), flag.fate) {
-        (Some(_), _) => ("built", help(command, flag.name)),
-        (None, Fate::Idle(why)) => ("does nothing", why.to_owned()),
-        (None, Fate::Refused(why)) => ("refused", why.to_owned()),
-        (None, Fate::Built) => panic!("--{} is said to be ours and isn't", flag.name),
-    };
-    format!("| `--{no}{}`{older} | {state} | {} |\n", flag.name, text.replace('|', "\\|"))
-}
-
-/// The first sentence of a flag's help.
-fn help(command: &Command, name: &str) -> String {
-    let own = own_flag(command, name);
-    let help = own.and_then(clap::Arg::get_help).map(ToString::to_string).unwrap_or_default();
-    help.split(". ").next().unwrap_or_default().trim_end_matches('.').to_owned()
+    let mut rows = BTreeMap::<_, Vec<String>>::new();
+    for flag in table_of(verb).expect("a verb of Mesos's") {
+        let row = match (own_flag(command, flag.name), flag.fate) {
+            (Some(_), _) => continue,
+            (None, Fate::Idle(why)) => ("does nothing", why),
+            (None, Fate::Refused(why)) => ("refused", why),
+            (None, Fate::Built) => panic!("--{} is said to be ours and isn't", flag.name),
+        };
+        let names = [flag.name].into_iter().chain(flag.older);
+        rows.entry(row).or_default().extend(names.map(|name| format!("`--{name}`")));
+    }
+    let rows = rows.iter().map(|((state, why), names)| {
+        format!("| {} | {state}: {} |\n", names.join(", "), why.replace('|', "\\|"))
+    });
+    format!("| flags | what happens, and why |\n| --- | --- |\n{}", String::from_iter(rows))
 }
 
 /// `MEROS_REWRITE=1 cargo test --bin meros` writes the tables anew.
 #[test]
 fn the_documentation_of_the_flags_says_what_the_binary_does() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/flags.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/flags.md");
     let text = std::fs::read_to_string(path).expect("the file is part of the project");
     let mut wanted = text.clone();
     for verb in ["master", "agent", "marathon", "batch"] {
@@ -152,7 +144,7 @@ fn the_documentation_of_the_flags_says_what_the_binary_does() {
         let differing = std::iter::from_fn(|| Some((found.next(), wanted.next())));
         let (found, wanted) = differing.into_iter().find(|(a, b)| a != b).expect("they differ");
         panic!(
-            "docs/flags.md says {found:?}, which is to be {wanted:?}: MEROS_REWRITE=1 writes it"
+            "docs/reference/flags.md says {found:?}, which is to be {wanted:?}: MEROS_REWRITE=1 writes it"
         );
     }
 }

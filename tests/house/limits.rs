@@ -1,4 +1,4 @@
-//! The numbers in `docs/limits.md` are those of the code.
+//! The numbers in `docs/reference/limits.md` are those of the code.
 
 use std::fs;
 use std::path::Path;
@@ -47,10 +47,10 @@ fn evaluate(text: &str) -> Option<u64> {
 
 #[test]
 fn each_documented_limit_has_the_value_of_its_constant() {
-    let page = read("docs/limits.md");
+    let page = read("docs/reference/limits.md");
     let (mut checked, mut wrong) = (0, Vec::new());
-    for (before, rest) in page.split("-->").filter_map(|part| part.split_once("<!-- ")) {
-        let [file, name] = rest.split_whitespace().collect::<Vec<_>>()[..] else { continue };
+    for (before, rest) in page.split("-->").filter_map(|part| part.split_once("<!--")) {
+        let Some((file, name)) = rest.split_once(':') else { continue };
         let (stated, defined) = (stated(before), defined(&read(file), name));
         if stated.is_none() || stated != defined {
             wrong.push(format!("{file} has {name} = {defined:?}, the page says {stated:?}"));

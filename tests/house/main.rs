@@ -6,4 +6,5 @@
 mod arrows;
 mod cycles;
 mod limits;
+mod manual;
 mod sources;
