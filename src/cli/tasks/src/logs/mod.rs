@@ -99,7 +99,7 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let found = Target::find(&master, &tasks, name).await;
     let part = Target::Part(name.clone());
     let target = match found.map_err(|it| master.noting_hidden_tasks(it))? {
-        found @ (Target::Task(_) | Target::Named(_)) => found,
+        found @ Target::Task(_) => found,
         _ if flags.all && tasks.iter().any(|task| part.contains(task)) => part,
         Target::Part(_) => match choice::current(&part, &tasks)[..] {
             [only] => Target::Task(only.id.clone()),
