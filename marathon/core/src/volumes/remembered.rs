@@ -1,4 +1,7 @@
 //! An app remembers its named volumes, and its instances wait while a name leads to another one.
+//!
+//! The app follows a volume through moves and `meros backup restore --replace`. An ordered app forgets the volume
+//! of a number that it has scaled away once that volume is removed. Tasks of other frameworks remember no volume.
 
 use std::collections::BTreeSet;
 

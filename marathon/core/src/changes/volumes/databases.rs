@@ -2,6 +2,11 @@
 //!
 //! To take a database's volume or host path away is to ask for it. To look elsewhere, or to put something empty in its
 //! place, is not.
+//!
+//! A database would miss its files after another path for the mount, a writable mount within the data directory,
+//! another directory in a variable or the command line, another working directory for Redis, or an image with
+//! another layout. That holds for host paths and an image's `VOLUME` too. What a definition doesn't show, the
+//! agent sees when the server starts.
 
 use super::layouts::{keeps_data_at, leaves_unused, named_directory, server_images};
 use super::location::{directory_of, has_files, next_directory, parts, place};

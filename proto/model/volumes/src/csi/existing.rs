@@ -1,4 +1,7 @@
 //! Mesos's `CSIVolume` and Marathon's provider `csi`, as references that register existing storage.
+//!
+//! The volume is named after the handle, or `csi-` and a digest if that is no valid name. Unless it is shared, an
+//! update stops the instance first.
 
 use std::collections::BTreeMap;
 

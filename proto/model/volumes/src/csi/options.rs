@@ -1,4 +1,8 @@
 //! What the options of a CSI volume mean. Those that begin with `csi.` are ours, and the others the driver's.
+//!
+//! `csi.access-mode` is `SINGLE_NODE_WRITER`, or `MULTI_NODE_MULTI_WRITER` for a shared volume. Registered
+//! storage may also have the two reader-only modes. Other options are parameters of `CreateVolume`, or the
+//! context of registered storage.
 
 use std::collections::BTreeMap;
 
