@@ -27,7 +27,7 @@ def chapters(items: list[Json | str]) -> Iterator[Json]:
 
 
 def is_in_manual(file: Path) -> bool:
-    return file.is_relative_to(DOCS / "images") or (file.parent == DOCS and file.suffix == ".md")
+    return file.is_relative_to(DOCS / "images") or (file.is_relative_to(DOCS) and file.suffix == ".md")
 
 
 def path_on_site(file: Path) -> Path:

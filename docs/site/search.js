@@ -2,7 +2,7 @@
 
 /** @typedef {{ref: string, score: number, words: number}} Result */
 
-const GUIDE = /^(guide-|git|images|install|runbooks|troubleshooting)/;
+const GUIDE = /^guides\//;
 const GUIDE_WEIGHT = 3;
 /** What people type, and what the manual says. */
 const SYNONYMS = { node: "host", machine: "host", replica: "instance", autoscale: "scale automatically", delete: "remove", revert: "undo" };

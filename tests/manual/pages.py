@@ -36,7 +36,9 @@ def unpack_images(archives: Path, registry: Path) -> None:
 
 
 def run(file: Path, user: str, work: Path) -> bool:
-    began, folder = time.monotonic(), work / f"{file.stem}-{user}"
+    name = str(Path(file.resolve().parent.name, file.name))
+    began, folder = time.monotonic(), Path(tempfile.mkdtemp(dir=work))
+    folder.chmod(0o755)
     # Copies, because the user may not be able to read the repository.
     for part in ("examples", "frameworks/examples"):
         shutil.copytree(ROOT / part, folder / "home" / part)
@@ -60,20 +62,20 @@ def run(file: Path, user: str, work: Path) -> bool:
         line = [*namespaces, str(HERE / "host"), str(folder), user, *session]
     ended = subprocess.run(line, env=variables, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     result = "FAILED" if ended.returncode else "ok"
-    print(f"{result:6} {time.monotonic() - began:3.0f} s  {file.name} as {user}\n{ended.stdout}{ended.stderr}", end="")
+    print(f"{result:6} {time.monotonic() - began:3.0f} s  {name} as {user}\n{ended.stdout}{ended.stderr}", end="")
     sys.stdout.flush()
     return ended.returncode == 0
 
 
 def main(names: list[str]) -> int:
-    files = [Path(name) for name in names] or [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
+    files = [Path(name) for name in names] or [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
     runs, is_readable = [], True
     for file in files:
         try:
             if page.read(file.read_text()):
                 runs += [(file, user) for user in USERS.get(file.name, ["root"])]
         except page.PageError as error:
-            print(f"{file.name}:{error}")
+            print(f"{file}:{error}")
             is_readable = False
     if os.geteuid() != 0:
         print("skipped: only root can give each page a host of its own")

@@ -100,7 +100,7 @@ class Client:
 
 class Manual(unittest.TestCase):
     def test_links_lead_somewhere(self) -> None:
-        for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")]:
+        for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]:
             for file, anchor in re.findall(r"\]\((?!http)([^)#]*)#?([^)]*)\)", page.read_text()):
                 target = page.parent / file if file else page
                 self.assertTrue(target.exists(), f"{page.name}: {file}")
@@ -109,7 +109,7 @@ class Manual(unittest.TestCase):
                     self.assertIn(anchor, [re.sub(r"[^\w -]", "", it).replace(" ", "-") for it in headings], page.name)
 
     def test_commands_in_the_text_exist(self) -> None:
-        for page in [ROOT / "README.md", *ROOT.glob("docs/*.md")]:
+        for page in [ROOT / "README.md", *ROOT.glob("docs/**/*.md")]:
             for command in re.findall(r"`meros ([^`]+)`", page.read_text()):
                 with self.subTest(f"{page.name}: meros {command}"):
                     verbs: tuple[str, ...] = ()

@@ -40,7 +40,7 @@ def broken_links(site: Path) -> list[str]:
 class Site(unittest.TestCase):
     def test_the_contents_have_every_page_once(self) -> None:
         listed = re.findall(r"\]\((.+)\)", (DOCS / "SUMMARY.md").read_text())
-        self.assertCountEqual([*listed, "SUMMARY.md"], [it.name for it in DOCS.glob("*.md")])
+        self.assertCountEqual([*listed, "SUMMARY.md"], [str(it.relative_to(DOCS)) for it in DOCS.rglob("*.md")])
 
     @unittest.skipUnless(MDBOOK, "needs mdbook")
     def test_it_builds_with_working_links_and_a_search_index(self) -> None:
@@ -49,8 +49,9 @@ class Site(unittest.TestCase):
         self.assertEqual(built.returncode, 0, built.stderr)
         self.assertNotRegex(built.stderr, "WARN|ERROR")
         self.assertEqual(broken_links(site), [])
-        indexed = set(re.findall(r'"([\w-]+)\.html#', next(site.glob("searchindex*.js")).read_text()))
-        self.assertEqual({it.stem for it in DOCS.glob("*.md")} - indexed, {"SUMMARY"})
+        indexed = set(re.findall(r'"([\w/-]+)\.html#', next(site.glob("searchindex*.js")).read_text()))
+        pages = {str(it.relative_to(DOCS).with_suffix("")) for it in DOCS.rglob("*.md")}
+        self.assertEqual(pages - indexed, {"SUMMARY"})
 
     def test_broken_links_are_found(self) -> None:
         site = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()
