@@ -1,4 +1,7 @@
 //! Platforms such as `linux/arm/v7`, and which of them run on which.
+//!
+//! The agent prefers the plain variant of its architecture, then the newest variant that its
+//! processor runs, then an older architecture such as 386, and last an entry without a platform.
 
 use std::fmt;
 use std::str::FromStr;

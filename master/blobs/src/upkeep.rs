@@ -1,4 +1,6 @@
 //! Keeps this master's files equal to the objects: fetches, deletes and verifies.
+//!
+//! A damaged copy is replaced when it is next read, and at the latest after about a week.
 
 use std::collections::BTreeSet;
 use std::fs;

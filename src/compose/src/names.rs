@@ -1,4 +1,8 @@
 //! The names by which services find each other.
+//!
+//! A service in a network that projects share lists all names of its project, so that each project
+//! resolves a name to its own service, even while that is down. If a name has dots, the other
+//! services get the resolver option `ndots`, and look it up in the network first.
 
 use std::collections::{BTreeMap, BTreeSet};
 

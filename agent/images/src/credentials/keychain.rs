@@ -1,4 +1,7 @@
 //! The operator's credentials, which may change at any time, and their place behind those of a task.
+//!
+//! The file is read at each pull. While it is missing or invalid, its last valid contents apply. A
+//! helper comes before an entry in `auths`. Without credentials, a pull goes on anonymously.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! What one pull gets from other agents, and when it gives up on them.
+//!
+//! If a peer is dead or slow, the download goes on at that peer's own source. After three such
+//! peers, or without a leading master, the pull uses only the registry.
 
 use std::collections::BTreeSet;
 use std::fs::File;

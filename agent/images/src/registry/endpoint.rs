@@ -1,4 +1,8 @@
 //! Where an image may be, in the order in which it is looked for.
+//!
+//! The path of a mirror's URL is tried as the prefix of a reverse proxy (`/ghcr/v2/NAME`), and then
+//! as a project of Harbor or ECR (`/v2/ghcr/NAME`). `--docker-registry` never falls back to Docker
+//! Hub, where anybody could publish an image under the operator's names.
 
 use std::io;
 use std::str::FromStr;

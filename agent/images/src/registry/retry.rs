@@ -1,4 +1,8 @@
 //! Why a request failed, and when it is sent again.
+//!
+//! After 408, 429, a server error or a broken connection, a request is repeated for a minute, and
+//! never sooner than `Retry-After`. If that lies beyond the minute, the pull fails at once. Any
+//! progress of a download restarts the minute. A host that has never answered gets five attempts.
 
 use std::io;
 use std::time::{Duration, SystemTime};

@@ -9,6 +9,10 @@
 //! once the cluster's version allows them, also for tasks that run already.
 //!
 //! Invariant: a tied instance starts only on its host, and is forgotten only if a user wipes it or removes its app.
+//!
+//! A new agent with the same host name counts as the instance's host. Marathon also remembers the
+//! hosts of the last 1,000 removed instances with host paths, so that an app returns to its files
+//! when it is created again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

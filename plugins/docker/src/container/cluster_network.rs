@@ -1,4 +1,7 @@
 //! Containers in the cluster's networks. The agent connects them; the daemon only starts them at the gate.
+//!
+//! The gate is `/dev/await-network`, which waits for the link and then becomes the command. A
+//! command that doesn't exist therefore ends with status 127 instead of failing the launch.
 
 use std::borrow::Cow;
 use std::net::IpAddr;

@@ -2,6 +2,9 @@
 //!
 //! Frameworks keep tasks away for what a list lacks. So a list may name too much, and is left out where the daemon
 //! could have something that it doesn't show.
+//!
+//! So nothing is listed for Podman, no networks for a member of a swarm, and no drivers if the
+//! agent can't read the daemon's plugin directories.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -3,6 +3,9 @@
 //! Such a mount exchanges the host's ids 0 to 65535 with the remapped ones. A remapped container then has root's rights
 //! to the files, which is a way to root on the host. So it needs a user of `--userns-trusted-users`. An exempt container
 //! is root anyway, and gets one for the files that remapped containers wrote.
+//!
+//! For a remapped container, a folder is mounted as it is if it, or one of its first 256 entries,
+//! already has a remapped owner. So is a folder on a file system without id-mapped mounts.
 
 use std::ffi::CString;
 use std::os::fd::OwnedFd;

@@ -1,4 +1,7 @@
 //! `--prune`: removes what a set has created and its files no longer define.
+//!
+//! An app is removed once the apps of the files run, or before that if they need one of its ports
+//! or volumes. Nothing is pruned if a file or folder was skipped.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
