@@ -1,4 +1,7 @@
 //! Keeps the public ports open while they are needed.
+//!
+//! An app may publish a gateway's port on 127.0.0.1 only. Whichever asks first then gets that
+//! address, and a gateway that comes second listens at the other addresses of its host.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -2,6 +2,11 @@
 //!
 //! An app has a number of *slots*, each as large as its largest definition: for its versions, and for the two copies in
 //! a deployment. Removing it, scaling it down and rolling it back only make versions that fit into these.
+//!
+//! Instances count in advance too, twice their number plus one, as during an update. Further ones,
+//! and those of a global app, count when they start, and wait if they don't fit. A rollback can
+//! still be refused if it needs a fifth version, or more instances than the app had before its
+//! deployment.
 
 use std::sync::Arc;
 

@@ -1,5 +1,9 @@
 //! Namespaces. A name decides what belongs to one, so a new one must not take over anything by accident, and a
 //! removed one must leave nothing to the next of its name.
+//!
+//! In the API, `"adopt": true` in a PUT adopts, and `"removing": true` closes a namespace. A DELETE
+//! then removes its objects and stored state, and gets 409 while it has tasks, frameworks or
+//! reservations.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,9 @@
 //! Gets a request to an instance: chooses one, waits for one, and tries another where that is safe.
+//!
+//! A connection gets 2 seconds, and a host that acknowledges nothing for 9 seconds counts as
+//! failed. A GET moves as soon as the leader suspects the host. Requests also wait while all
+//! instances refuse connections and one of them is new, because without a health check an instance
+//! is ready before it listens.
 
 use std::future::poll_fn;
 use std::pin::pin;

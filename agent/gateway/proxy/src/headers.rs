@@ -1,4 +1,8 @@
 //! Reads and rewrites headers: the host, hop-by-hop headers, the client's address and locations.
+//!
+//! Forwarding headers of an untrusted client are removed, also when spelled with underscores, and
+//! so are `Forwarded` and `Proxy`. Behind trusted proxies, the client is the last address in
+//! `X-Forwarded-For` that isn't trusted. `Forwarded` is then extended, but never read.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

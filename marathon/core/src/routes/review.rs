@@ -1,4 +1,7 @@
 //! Derives an app's route from its definition and its update.
+//!
+//! A canary's share ends with the last approval. After a failure and during the rollback, the new
+//! instances get no requests, unless they are more than half of all.
 
 use meros_objects::kinds::domain::Domain;
 use meros_objects::kinds::namespace::Namespace;

@@ -1,4 +1,7 @@
 //! Gives the new rules of an app the logins and the `allow` that its paths had so far.
+//!
+//! When the last domain is removed, the label `MEROS_FORMER_ROUTES` keeps the rules for the next
+//! one.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! The names and ports under which a task is found. A namespace owns the DNS names that end with its own.
+//!
+//! The app `/shop/web` is `web.shop`, but not `web-shop`, which could be another namespace's app.
 
 use std::net::Ipv4Addr;
 

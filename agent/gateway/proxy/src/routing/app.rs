@@ -1,6 +1,9 @@
 //! The ready instances of an app, and the choice among them.
 //!
 //! All threads choose under the app's lock, so shares are exact and "least busy" counts all requests.
+//!
+//! Instances on silent hosts are avoided while at least half remain. If all instances are skipped,
+//! all are used. A canary is skipped only when its host is unreachable, so that its errors show.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicUsize;

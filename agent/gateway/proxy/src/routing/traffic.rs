@@ -1,4 +1,7 @@
 //! Counts the apps' requests for the leader. A report costs only as much as there are apps with traffic.
+//!
+//! A silent host is no error of a canary, nor is the time until it listens. A gRPC call is an error
+//! if it ends before its response begins, with UNKNOWN, INTERNAL, UNAVAILABLE or `DATA_LOSS`.
 
 use std::collections::BTreeMap;
 use std::mem::{replace, take};

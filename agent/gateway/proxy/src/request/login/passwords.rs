@@ -1,4 +1,7 @@
 //! A login by HTTP's basic authentication.
+//!
+//! No app of the domain gets the password: a basic credential is removed if its password is in a
+//! login there, or if its user has a hash there.
 
 use std::sync::Arc;
 
