@@ -1,6 +1,10 @@
 //! Makes messages of RFC 5424, each preceded by its length (RFC 6587, octet counting). Pure.
 //!
 //! No text of a user can end a field or a message, also after a relay that ends messages with a newline or a zero.
+//!
+//! Control characters other than the tab, and bytes that aren't UTF-8, are written in octal, as in
+//! `#033`. The app's name and the process id are the app and the task, cut to 48 and 128
+//! characters. Meros has no enterprise number of its own, and 32473 is the one for examples.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,7 @@
 //! Keeps work without GPUs from using up the CPUs and memory that a host's free GPUs need.
+//!
+//! Marathon and the batch framework each count only their own tasks, and the master's holds don't
+//! apply this rule.
 
 use std::collections::BTreeMap;
 

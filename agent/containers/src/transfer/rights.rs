@@ -1,4 +1,8 @@
 //! As whom a container's files are read and written. The kernel then decides what is allowed.
+//!
+//! In the built-in runtime that is the task's user, unless it is root or the container has a
+//! remapped user namespace. Otherwise it is the container's root, or the user of its main process
+//! if the ACLs forbid the caller to act as root.
 
 use std::fs::File;
 use std::io;

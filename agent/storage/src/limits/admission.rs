@@ -2,6 +2,11 @@
 //!
 //! A writer that was ended for filling a volume would add to it at each restart, until the next count. So the same
 //! program is refused while that volume must not grow. Another program may start, such as one that cleans up.
+//!
+//! After eight programs have added to the volume, only a higher limit or more room helps.
+//!
+//! Tasks start with an `oom_score_adj` of 900, or 600 with volumes, so that the kernel kills them
+//! before the roles. Outside of namespaces, a task's own `oom-score-adj` replaces that.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,4 +1,7 @@
 //! Lists the directories that tasks write to, with their limits.
+//!
+//! With a Docker daemon, the agent must see the daemon's files, and changes to an image count only
+//! with overlayfs. The anonymous volumes of jobs don't count there.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;

@@ -1,6 +1,9 @@
 //! Ends tasks before the host runs out of memory or processes, and those that the leader names for a memory quota.
 //!
 //! It starts no thread, since none may be left.
+//!
+//! It looks four times a second. A shortage of memory ends no task if all tasks together exceed
+//! their requests by less than the amount that should stay free.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! Offers come one by one, so a run passes over the others for a moment, and then takes any agent.
 //! Nothing of this is stored.
+//!
+//! A retry waits up to 1.5 s for an agent on which the job hasn't failed in the last ten minutes.
+//! After three failures on one agent, first attempts avoid that agent too.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -2,6 +2,8 @@
 //!
 //! Use is what tasks have asked for, and fades with time. It isn't stored: a new leader takes it from the attempts
 //! that are kept.
+//!
+//! A GiB counts as a quarter of a CPU, and a GPU as 8 CPUs. Past use is halved every 17 hours.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

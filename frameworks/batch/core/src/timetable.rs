@@ -2,6 +2,10 @@
 //!
 //! Invariant: a job gets at most one run for a time, whichever schedule names it, and however the
 //! schedules are edited or the clock is set.
+//!
+//! Only removing the job clears that record. A new or changed schedule doesn't catch up on earlier
+//! times, except for a `repeat` whose start is at most a minute ago. With the overlap policy
+//! `forbid` or `replace`, only the latest missed time runs.
 
 use std::collections::BTreeMap;
 

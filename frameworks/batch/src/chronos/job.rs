@@ -1,4 +1,7 @@
 //! Chronos's job object, and its translation to the core's definition.
+//!
+//! Time zones may have Java's short names, such as `AET`, and offsets are written as `GMT+2`.
+//! `maxCompletionTime` counts from the start of the process, after the downloads.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,10 @@
 //! Metronome's job and schedule objects, and their translation to the core's definition.
 //!
 //! `dcos job` sends empty texts and zeros for what a file leaves out. They count as absent.
+//!
+//! `dcos job` also sends `timeZone` for `timezone`. `startingDeadlineSeconds` counts from the
+//! creation of the run. `ON_FAILURE` waits 1 s, and 15 % longer each time, up to `maxLaunchDelay`.
+//! A cron's sixth field is the year, and the day `L-3` is three days before the month's last.
 
 use std::collections::BTreeMap;
 

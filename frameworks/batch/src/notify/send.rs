@@ -1,4 +1,9 @@
 //! Sends one notification, and tells the core how it went. The core repeats it if necessary.
+//!
+//! A delivery may take 10 s. Timeouts, failed connections, HTTP 408, 429 and 5xx, and SMTP 4xx are
+//! repeated. A host's name is resolved first. An address is used if it is listed, or if the name is
+//! listed and the address is neither loopback (except for `localhost`) nor link-local. Redirects
+//! and proxies aren't used, and no response body is read.
 
 use futures_util::StreamExt;
 use meros_batch_core::notices::Undelivered::{self, Permanent, Temporary};

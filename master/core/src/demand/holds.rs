@@ -1,4 +1,9 @@
 //! Why each hold exists, and its life from being placed to its offer, expiry or release.
+//!
+//! A hold for overtaken demand lasts as long as the demand had already waited, but between 30 s and
+//! an hour. A place lasts up to 10 minutes, and so does a hold for victims unless the first rule
+//! gives it longer. After a declined offer, the demand avoids that agent and pauses twice as long
+//! each time, up to 10 minutes. Filters and SUPPRESS don't apply to the offers of holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

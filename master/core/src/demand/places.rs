@@ -5,6 +5,9 @@
 //! tasks of one executor share a place with it.
 //!
 //! Places outlast their framework's connection, so that its restart costs no service its resources.
+//!
+//! A place that nobody claims ends after 5 s. Places outlast the connection by 2 minutes, and after
+//! a new subscription a demand with the same id gets them back.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,11 @@
 //! A new demand is left to ordinary offers while it fits somewhere, because its framework knows
 //! better where to put it. Once it is *blocked*, it gets holds: on idle resources, on victims if its
 //! class preempts, and on an agent where a task has ended and the rest has only overtaken it.
+//!
+//! While a framework with a smaller share wants offers, demand with priority 0 or less gets a hold
+//! at only every tenth opportunity. From 10 minutes before an agent's maintenance until its end,
+//! only places are held there. Volumes, revocable resources and reservations with labels are never
+//! held.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

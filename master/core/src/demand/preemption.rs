@@ -10,6 +10,10 @@
 //!
 //! The master never kills a victim: only its framework knows whether its service can spare it. So
 //! tasks of frameworks that don't answer evictions and report demand are never chosen.
+//!
+//! A task whose framework refuses or doesn't answer is spared for 30 s. After a failover nothing is
+//! preempted in the first 30 s while agents are still awaited. A new leader doesn't know of victims
+//! that are still ending, so it may choose one more.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;

@@ -1,4 +1,7 @@
 //! One plugin: starts its program, checks it, and restarts it with backoff.
+//!
+//! The delay doubles from 0.1 to 30 s. A plugin that hangs is noticed only when a call misses its
+//! deadline. To end a plugin, its process group gets SIGTERM, and SIGKILL after 5 s.
 
 use std::convert::Infallible;
 use std::path::PathBuf;

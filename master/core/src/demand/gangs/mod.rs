@@ -10,6 +10,9 @@
 //!
 //! Cost: a plan visits agents until a gang fits, so all of them for one that waits. It is made again after changes, but no
 //! sooner than [`PAUSE_PER_VISIT`] allows.
+//!
+//! The master doesn't verify tickets, so a framework can move its gang ahead by naming an earlier
+//! time. A task without a time limit counts as a service once it has run for a day.
 
 mod choice;
 mod claims;

@@ -1,4 +1,7 @@
 //! Finds what a user means by an id, a name, or a unique beginning of one.
+//!
+//! A beginning may not end within a number, so `node1` never means `node12`. Eight characters of a
+//! generated id count as the whole id.
 
 use meros_proto::spelling::suggestion;
 

@@ -1,6 +1,10 @@
 //! The lines of a task's two streams, in the order of their recorded times.
 //!
 //! Without times, as for a task that release 0.2.0 has started, standard output comes first.
+//!
+//! Times have a resolution of 10 ms. The streams are two pipes, so lines that a task writes to both
+//! within about 2 ms may change places. The fetcher's lines about successful downloads are left
+//! out.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
