@@ -2,6 +2,9 @@
 //!
 //! The leader asks the frameworks behind the one address, so it stores nothing and knows a definition's removal at
 //! once.
+//!
+//! While a framework doesn't answer, only `--force` removes a volume with data. Jobs of a single
+//! run don't count.
 
 use std::time::Duration;
 

@@ -1,4 +1,10 @@
 //! Takes an agent's report of its copies. Usually it changes nothing, and needs no transaction.
+//!
+//! After a restore of the masters, a volume that was created since the backup is listed again, even
+//! if its namespace is missing. A moved volume is at its new place once both agents have reported,
+//! or all agents if no task has used the new copy. A volume is blocked if it was removed, if it was
+//! written in two places, or if its old agent is gone. A volume with a driver is found through the
+//! agents that have mounted it, so one that was removed in the last hour may be listed again.
 
 use meros_link::volumes::{Copies, CopiesCompared};
 use meros_master_term::objects::{ObjectError, Objects};

@@ -3,6 +3,10 @@
 //! A row of the store has the registry's mark of the last loss that was surveyed, so a new leader goes on with an
 //! unfinished survey. Agents without volumes report nothing: for them it suffices that
 //! they have been connected.
+//!
+//! No task gets any volume in the first 10 seconds. If a copy was replaced while its agent was
+//! away, and the newer copy's agent reports later than that, a task may get the old copy. The
+//! volume is then blocked, and both copies are kept.
 
 use std::collections::BTreeSet;
 use std::pin::pin;

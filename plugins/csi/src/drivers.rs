@@ -1,4 +1,8 @@
 //! The drivers in the folder `csi`: programs that are supervised, and sockets of programs that run by themselves.
+//!
+//! A socket may appear later, and is probed every 30 seconds. A driver has the same name on all
+//! agents. `NAME.controller` or `NAME.controller.sock` has the controller service if `NAME` has
+//! only the node service.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! Invariant: an import appears whole or not at all, and never replaces data. An export that is complete holds one
 //! instant.
+//!
+//! Tasks wait during an import. A failed import leaves the volume bound to this agent, so it must
+//! be removed before an import on another one.
 
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};

@@ -2,6 +2,10 @@
 //!
 //! Invariant: a writer is in the [`Ledger`] from before the leader hears of it until its container is released. The
 //! next agent finds it among the container's mounts. No writer is ever stopped here.
+//!
+//! Two volumes for one path of the host count as one. Tasks that already ran when the limit began
+//! keep running. The agent reports them when it starts and when a further writer starts, and `meros
+//! status` then lists the volume.
 
 use std::collections::HashMap;
 use std::path::PathBuf;

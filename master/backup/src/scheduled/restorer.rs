@@ -2,6 +2,9 @@
 //!
 //! Invariant: while a master leads, each restore that hasn't ended has a task that will end it. A new leader begins
 //! again, with another id.
+//!
+//! Another restore of the volume ends a running one, and so does the volume's removal. The backup's
+//! time limit applies. In a paused cluster, a change of the leader makes the restore fail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

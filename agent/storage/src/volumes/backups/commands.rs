@@ -1,6 +1,9 @@
 //! The commands before and after a snapshot.
 //!
 //! Invariant: once the command before may have started, the command after runs, at the latest at the agent's next start.
+//!
+//! A command runs in its task as a health check does. One that takes too long is interrupted as by
+//! Ctrl-C, and then killed.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -2,6 +2,11 @@
 //!
 //! Volumes that nobody changes are read in place, and a [`Watch`] proves afterwards that nobody has. Others get
 //! [`Copies`]: rounds copy them while their tasks run, and a last pass while those are frozen.
+//!
+//! A volume counts as quiet if no task writes to it, or if it hasn't changed for a minute. A frozen
+//! task is thawed in time even if the agent dies. The agent's health checks have no result
+//! meanwhile. Docker's containers are frozen through their cgroups, which isn't tested with a
+//! daemon.
 
 use std::collections::BTreeSet;
 use std::fs::File;

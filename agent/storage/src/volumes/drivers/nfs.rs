@@ -1,4 +1,7 @@
 //! An NFS export. A child process mounts it, since a mount waits as long as its server is silent.
+//!
+//! The agent needs the program `mount`, but not `mount.nfs`. The driver was tested with NFS 4
+//! against nfs-ganesha.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -1,4 +1,7 @@
 //! A volume of a plugin that speaks Docker's protocol on a Unix socket. No daemon is involved.
+//!
+//! The agent looks for the socket `NAME.sock`, or for a file `NAME.spec` that contains
+//! `unix://PATH`. If the plugin already has a volume of the wanted name, that one is used.
 
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,11 @@
 //! Sends the volumes that the leader wants elsewhere.
+//!
+//! The tasks get their grace period, and end with `REASON_AGENT_DRAINING`. A running backup delays
+//! their stop, and a running export delays their start. The rate isn't limited.
+//!
+//! In a drain, a task that fails during the copy starts again only on the new agent. If a
+//! disruption budget keeps one of the volume's tasks running, the move waits for the drain's
+//! deadline, or for `meros volume move` to the same agent.
 
 use std::collections::HashMap;
 use std::convert::identity;

@@ -1,4 +1,8 @@
 //! The steps of an expansion. A driver's refusal is reported to the leader, and keeps no task from starting.
+//!
+//! The storage grows first. The file system follows on each agent that has the volume, or else
+//! before its next task starts. If the driver expands only offline, the request stays until the
+//! volume is unused. A restart of the app isn't enough for that, because it keeps the mount.
 
 use meros_csi::CallError;
 use meros_csi::v1::{

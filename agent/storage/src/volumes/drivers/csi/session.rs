@@ -1,4 +1,7 @@
 //! What a series of calls for one volume needs: its driver, its secrets, and its state at the leader.
+//!
+//! The agent gets a volume's secrets only while it has, expands or deletes the volume. It stores
+//! none, and hides them in the driver's errors. What a driver logs itself isn't filtered.
 
 use std::collections::BTreeMap;
 
