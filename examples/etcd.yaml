@@ -1,6 +1,6 @@
 # meros compose up examples/etcd.yaml
 #
-# Three members of etcd, each with a name and a volume of its own. They need a cluster network (docs/networks.md).
+# Three members of etcd, each with a name and a volume of its own. They need a cluster network (docs/reference/networks.md).
 # Clients join the network etcd_default and use http://etcd-0:2379,http://etcd-1:2379,http://etcd-2:2379.
 name: etcd
 
@@ -16,7 +16,7 @@ services:
       ETCD_NAME: "etcd-{{.Task.Slot}}"
       ETCD_DATA_DIR: /data/etcd
       ETCD_INITIAL_CLUSTER: etcd-0=http://etcd-0:2380,etcd-1=http://etcd-1:2380,etcd-2=http://etcd-2:2380
-      # `existing` lets a member with a new volume join: see "Replace a member of etcd" in docs/ordered-apps.md.
+      # `existing` lets a member with a new volume join: see "Replace a member of etcd" in docs/reference/apps.md.
       ETCD_INITIAL_CLUSTER_STATE: ${ETCD_CLUSTER_STATE:-new}
       ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd-{{.Task.Slot}}:2380"
       ETCD_ADVERTISE_CLIENT_URLS: "http://etcd-{{.Task.Slot}}:2379"

@@ -1,7 +1,7 @@
 # POSTGRES_PASSWORD=... PGBACKREST_IMAGE=... meros compose up examples/postgres-pitr.yaml
 #
 # One PostgreSQL that can return to any point in time. pgBackRest keeps base backups and the write-ahead log in the
-# volume `archive`, which `meros backup` takes off the host. docs/backups.md has the commands.
+# volume `archive`, which `meros backup` takes off the host. docs/reference/backups.md has the commands.
 #
 # pgBackRest has no official image. Add Debian's package to PostgreSQL's:
 #   FROM postgres:18

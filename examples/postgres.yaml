@@ -1,7 +1,7 @@
 # POSTGRES_PASSWORD=... PATRONI_IMAGE=... meros compose up examples/postgres.yaml
 #
 # PostgreSQL on three agents. Patroni chooses the primary through etcd, and a commit waits for a second member.
-# They need a cluster network (docs/networks.md). Clients join the network postgres_default and connect to
+# They need a cluster network (docs/reference/networks.md). Clients join the network postgres_default and connect to
 # "host=db-0,db-1,db-2 target_session_attrs=read-write".
 #
 # Patroni has no official image. Add Debian's packages to PostgreSQL's:
@@ -71,7 +71,7 @@ services:
       ETCD_NAME: "etcd-{{.Task.Slot}}"
       ETCD_DATA_DIR: /data/etcd
       ETCD_INITIAL_CLUSTER: etcd-0=http://etcd-0:2380,etcd-1=http://etcd-1:2380,etcd-2=http://etcd-2:2380
-      # `existing` lets a member with a new volume join: see "Replace a member of etcd" in docs/ordered-apps.md.
+      # `existing` lets a member with a new volume join: see "Replace a member of etcd" in docs/reference/apps.md.
       ETCD_INITIAL_CLUSTER_STATE: ${ETCD_CLUSTER_STATE:-new}
       ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd-{{.Task.Slot}}:2380"
       ETCD_ADVERTISE_CLIENT_URLS: "http://etcd-{{.Task.Slot}}:2379"

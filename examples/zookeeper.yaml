@@ -1,7 +1,7 @@
 # meros compose up examples/zookeeper.yaml
 #
 # Three servers of ZooKeeper on three agents, each with a name and volumes of its own. They need a cluster network
-# (docs/networks.md). Clients join the network zookeeper_default and use zk-0:2181,zk-1:2181,zk-2:2181.
+# (docs/reference/networks.md). Clients join the network zookeeper_default and use zk-0:2181,zk-1:2181,zk-2:2181.
 name: zookeeper
 
 # An unhealthy member keeps running: it may only be waiting for the others.

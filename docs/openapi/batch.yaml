@@ -1,5 +1,5 @@
 openapi: 3.1.0
-info: {title: The native API of the batch framework, version: 0.3.0, description: ../jobs.md explains the fields.}
+info: {title: The native API of the batch framework, version: 0.3.0, description: ../reference/jobs.md explains the fields.}
 servers:
 - {url: 'http://127.0.0.1:4400'}
 security:

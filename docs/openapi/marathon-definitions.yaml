@@ -1,4 +1,4 @@
-# Schemas of marathon.yaml. ../apps.md and ../groups-and-pods.md explain the fields.
+# Schemas of marathon.yaml. ../reference/apps.md explains the fields.
 App:
   type: object
   properties:

@@ -1111,7 +1111,7 @@ paths:
                   step_secs: {type: integer}
                   series:
                     type: object
-                    description: By the names in usage.md, with a value for each step. Null is a gap
+                    description: By the names in reference/monitoring.md, with a value for each step. Null is a gap
                     additionalProperties: {type: array, items: {type: [number, 'null']}}
                   deployments:
                     type: array

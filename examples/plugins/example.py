@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A plugin for all three points. docs/plugins.md explains it."""
+"""A plugin for all three points. docs/reference/plugins.md explains it."""
 
 import json
 import os

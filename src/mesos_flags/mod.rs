@@ -3,7 +3,7 @@
 //! Start at [`translate`]: it turns them into what clap parses. A flag of Mesos is one of ours of the
 //! same name, does nothing here and is noted in the log, or is refused, since leaving it out would
 //! change what the operator meant, such as who may do what. The tables of [`master`] and [`agent`]
-//! say which of the last two; whether a flag is ours, clap knows. `docs/flags.md` shows it all.
+//! say which of the last two; whether a flag is ours, clap knows. `docs/reference/flags.md` shows it all.
 //!
 //! Names may have `-` or `_`; switches may be `--x`, `--no-x`, `--x=false` and `--x=0`; a value `file://PATH`
 //! is what the file holds; `MESOS_X` is a variable for `--x`, behind the flag itself and `MEROS_X`.

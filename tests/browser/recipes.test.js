@@ -38,7 +38,7 @@ const PROVIDERS = {
 const cluster = new Cluster();
 const { folder } = cluster;
 const key = newKey("RS256");
-const manual = readFileSync(new URL("../../docs/single-sign-on.md", import.meta.url), "utf8");
+const manual = readFileSync(new URL("../../docs/reference/access.md", import.meta.url), "utf8");
 /** The first request of each sign-in, by its code. @type {Map<string, Sent>} */
 const begun = new Map();
 let [rules, issuer] = [PROVIDERS.Dex, ""];

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cluster import RUNTIMES, Cluster, busybox, docker, run, until
 
-MANUAL = Path(__file__).parents[2] / "docs/containers.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/containers.md"
 HEADING = "## Differences from `docker run`"
 OF_MESOS = re.compile(r"variable (MESOS_|MARATHON_|HOST$|PORTS?(\d|_|$))")
 OF_AGENT = re.compile(r"variable (MEROS_CONTAINER|MESOS_SLAVE_ID)$")

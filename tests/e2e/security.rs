@@ -1,4 +1,4 @@
-//! The set-up of docs/by-hand.md: what it permits and hides, how it is reloaded, and what stops a start.
+//! The set-up of docs/reference/hosts.md: what it permits and hides, how it is reloaded, and what stops a start.
 
 use std::fs;
 use std::path::Path;

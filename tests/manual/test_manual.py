@@ -128,16 +128,16 @@ class Manual(unittest.TestCase):
         files = [it for name in folders for it in (ROOT / name).rglob("*.rs") if "tests" not in str(it.relative_to(ROOT))]
         # Without comments, and with the lines of each string joined.
         sources = re.sub(r"(?m)^ *//.*|\\\n *", "", "".join(it.read_text() for it in files))
-        symptoms = (ROOT / "docs/troubleshooting.md").read_text().partition("\n## ")[2]
+        symptoms = (ROOT / "docs/guides/troubleshooting.md").read_text().partition("\n## ")[2]
         messages = [it for cell in re.findall(r"(?m)^\| (`.*?) \|", symptoms) for it in re.findall("`(.+?)`", cell)]
         self.assertTrue(messages)
         self.assertEqual([it for it in messages if not re.search(re.escape(it).replace("…", ".+"), sources)], [])
 
     def test_every_field_of_an_app_is_described(self) -> None:
-        table = (ROOT / "docs/status.md").read_text().split("| app field")[1].split("\n\n")[0]
+        table = (ROOT / "docs/reference/compatibility.md").read_text().split("| app field")[1].split("\n\n")[0]
         fields = set(re.findall(r"(?m)^\| `(\w+)\S* \| (?:done|partial)", table))
         self.assertEqual(fields, set(SPECS["marathon-definitions.yaml"]["App"]["properties"]))
-        self.assertEqual(fields - set(re.findall(r"`(\w+)`", (ROOT / "docs/apps.md").read_text())), set())
+        self.assertEqual(fields - set(re.findall(r"`(\w+)`", (ROOT / "docs/reference/apps.md").read_text())), set())
         for block in blocks("apps.md", "json") + blocks("placement.md", "json") + blocks("updates.md", "json"):
             check(json.loads(block), "marathon-definitions.yaml", "App")
 

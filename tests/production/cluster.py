@@ -1,4 +1,4 @@
-"""Three servers and three agents, set up with one command each as docs/install.md describes, and two teams."""
+"""Three servers and three agents, set up with one command each as docs/guides/install.md describes, and two teams."""
 
 from __future__ import annotations
 

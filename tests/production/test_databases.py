@@ -33,7 +33,7 @@ class Databases(Hosts):
 
     @long_test
     def test_a_lost_member_of_etcd_is_replaced(self) -> None:
-        # The steps are those of docs/ordered-apps.md.
+        # The steps are those of docs/reference/apps.md.
         self.project, self.service, self.app = "etcd", "etcd", "/etcd/etcd"
         with self.logs_on_failure(), self.output_on_failure():
             self.set_up()

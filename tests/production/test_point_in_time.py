@@ -1,4 +1,4 @@
-"""examples/postgres-pitr.yaml with the commands of docs/backups.md, as a member of a namespace."""
+"""examples/postgres-pitr.yaml with the commands of docs/reference/backups.md, as a member of a namespace."""
 
 from __future__ import annotations
 

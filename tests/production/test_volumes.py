@@ -15,7 +15,7 @@ DATABASE = {
     "restart": "always",
     "stop_grace_period": "0s",
 }
-# As in docs/backups.md.
+# As in docs/reference/backups.md.
 BASE_BACKUP = "rm -rf /copy/* && chown postgres /copy && chmod 700 /copy && gosu postgres pg_basebackup -D /copy -c fast"
 SQL = f"{MEROS} exec shop/db -- psql postgres://postgres:secret@127.0.0.1 -Atc"
 

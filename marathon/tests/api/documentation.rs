@@ -1,4 +1,4 @@
-//! Apps as people have them: those of `docs/apps.md` and `examples/`, and what older versions showed.
+//! Apps as people have them: those of `docs/reference/apps.md` and `examples/`, and what older versions showed.
 
 use std::path::PathBuf;
 
@@ -35,7 +35,9 @@ async fn deploy(marathon: &Marathon, text: &str) {
 async fn every_app_of_the_documentation_is_accepted() {
     let work_dir = TempDir::new().expect("a directory");
     let marathon = start(&work_dir, NO_MASTER).await;
-    let page = read("docs/apps.md") + &read("docs/updates.md") + &read("docs/services.md");
+    let page = read("docs/reference/apps.md")
+        + &read("docs/reference/updates.md")
+        + &read("docs/reference/networks.md");
     let blocks = page.split("```json\n").skip(1).filter_map(|rest| rest.split("```").next());
     let blocks: Vec<&str> = blocks.collect();
     assert!(blocks.len() > 5, "the page has its apps in blocks of JSON");

@@ -2,7 +2,7 @@
 //!
 //! Start at [`Flags`]: its factory makes the runtime of an agent (`runtime`). A launch is translated into a request
 //! (`request`, `options`), and a task of the async runtime follows each container (`container`), through a connection
-//! that survives the daemon's restarts (`daemon`). `docs/docker.md` describes it all for operators.
+//! that survives the daemon's restarts (`daemon`). `docs/reference/containers.md` describes it all for operators.
 //!
 //! Images of confined tasks don't come through a daemon's own pull. The agent's client verifies them and writes an
 //! archive (`agent/images/src/export.rs`), which the daemon loads under a name that follows from its contents

@@ -55,7 +55,7 @@ before = expect(["release 2"] * 3)
 marathon_deploy("--appid", "/web", "--restart")
 assert expect(["release 2"] * 3).isdisjoint(before)
 
-# It predates Marathon 1.9, and so can't read groups, the queue or plans: see docs/differences.md.
+# It predates Marathon 1.9, and so can't read groups, the queue or plans: see docs/reference/compatibility.md.
 client = MarathonClient(MARATHON)
 events = map(json.loads, client.event_stream(raw=True))
 next(events)

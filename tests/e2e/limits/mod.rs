@@ -44,7 +44,7 @@ struct Input {
     status: u16,
     /// A part of the answer.
     says: &'static str,
-    /// The memory for what it creates, which docs/limits.md allows on top.
+    /// The memory for what it creates, which docs/reference/limits.md allows on top.
     created_bytes: usize,
 }
 

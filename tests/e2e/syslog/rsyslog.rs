@@ -9,7 +9,7 @@ use crate::home::Home;
 use crate::process::Process;
 use crate::wait::until;
 
-pub(super) const MANUAL: &str = include_str!("../../../docs/logs.md");
+pub(super) const MANUAL: &str = include_str!("../../../docs/reference/logs.md");
 
 pub(super) struct Rsyslog {
     folder: String,

@@ -1,4 +1,4 @@
-"""What happens to hosts in a year, and what their operator then does by docs/runbooks.md."""
+"""What happens to hosts in a year, and what their operator then does by docs/guides/recovery.md."""
 
 from __future__ import annotations
 

@@ -51,7 +51,7 @@ class UpgradedCluster(Cluster):
         eventually(first, f"curl -sf -X PUT -H 'Content-Type: application/json' -d '{definition}' localhost:8080/v2/apps{OLD_REDIS}")
 
     def upgrade(self) -> None:
-        """In the order of docs/upgrade.md."""
+        """In the order of docs/reference/upgrades.md."""
         for role, hosts in (("master", self.servers), ("agent", self.agents), ("marathon", self.servers), ("batch", self.servers)):
             for host in hosts:
                 host.stop(role)
@@ -61,7 +61,7 @@ class UpgradedCluster(Cluster):
                 eventually(self.servers[0], f"curl -sf localhost:8080/v2/apps{OLD_REDIS} | grep TASK_RUNNING")
 
     def install(self, host: Host, line: str) -> None:
-        """Converts a host as docs/by-hand.md describes, and turns on what a new cluster has."""
+        """Converts a host as docs/reference/hosts.md describes, and turns on what a new cluster has."""
         is_server = host in self.servers
         host.stop("master" if is_server else "agent")
         options = "--gateway" if is_server else f"--agent-flag cluster-network {self._agent_flags}"

@@ -162,7 +162,7 @@ fn what_a_gang_leaves_at_its_start_goes_to_the_next_one() {
     }
 }
 
-/// With `--nocapture` it prints the figures of `docs/training.md`.
+/// With `--nocapture` it prints the figures of `docs/benchmarks.md`.
 #[test]
 fn a_trace_uses_the_cluster_as_well_as_easy_backfilling() {
     let (mut ours, mut easy) = (Vec::new(), Vec::new());

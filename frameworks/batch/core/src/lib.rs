@@ -13,7 +13,10 @@
 //! in one transaction. An attempt is stored before it is launched, and is launched once. An index
 //! has one unfinished attempt at most.
 
-#![allow(missing_docs, reason = "internal; docs/jobs.md explains the fields of definitions")]
+#![allow(
+    missing_docs,
+    reason = "internal; docs/reference/jobs.md explains the fields of definitions"
+)]
 
 pub mod calendar;
 mod refusal;

@@ -26,7 +26,7 @@
 //! Victims are ended by their frameworks, which may refuse. So several victims of one hold first get an inquiry,
 //! which ends nothing.
 //!
-//! `frameworks/service/core/src/demand.rs` reports for Marathon and the batch framework. `docs/priorities.md` has
+//! `frameworks/service/core/src/demand.rs` reports for Marathon and the batch framework. `docs/reference/sharing.md` has
 //! the rules.
 
 mod report;
