@@ -3,6 +3,9 @@
 //! Silence proves nothing: a busy leader is silent too, and leaving it would add to its load. So
 //! the leader names its term when a stream begins, and the client asks other masters to answer
 //! once they know the leader of a later term.
+//!
+//! Any client may do this. The response to SUBSCRIBE has the header `meros-term`. A master holds
+//! `GET /leader/term?after=TERM` for up to 20 s, and needs no credential for it.
 
 use std::time::Duration;
 

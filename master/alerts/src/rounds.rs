@@ -2,6 +2,9 @@
 //!
 //! No event tells of a problem: most come from Marathon's view of an app, or from the clock, as the end of a token
 //! does. So the list is read at intervals, but only while a worker waits for it.
+//!
+//! A new leader restarts the delays. In its first minute it resolves no alert that depends on the
+//! reports of agents and gateways. While Marathon doesn't answer, the alerts of apps stay.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The history's file. The leader replaces it regularly and sends it to the standbys, and a new leader starts from its copy.
+//!
+//! The leader writes it when it stops and after every four intervals, and a large one less often. A
+//! master that can't read it warns, and starts with an empty history.
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! The device that leads to other hosts, WireGuard or VXLAN, and the routes through it.
+//!
+//! The MTU of the tunnel and of new containers is 60 less than that of the device with the agent's
+//! address, and follows it. The segment size of TCP connections is lowered to fit.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::os::unix::fs::MetadataExt;

@@ -1,4 +1,8 @@
 //! The zones that the server answers itself, and their responses, which follow mesos-dns.
+//!
+//! Unlike in mesos-dns, a task with mapped ports has its agent's address, so that SRV records work,
+//! and answers are rotated instead of shuffled. A zone or group gets an empty answer instead of
+//! NXDOMAIN, so that a resolver in front still asks for the names below it.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

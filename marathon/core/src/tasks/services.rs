@@ -1,4 +1,8 @@
 //! What a task is given for load balancers and for the apps that it links to.
+//!
+//! A link's variables are those of the moment at which the task starts. They hold the virtual
+//! address, or its name if the other app has no task yet. `NAME_ENV_…` copies the other app's
+//! variables except `HOME` and `PATH`, as far as they fit into 16 KiB.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! A day of values for the cluster, each agent and each app.
+//!
+//! A day takes about 6 KiB for an app, 11 KiB with requests, and 8 KiB for an agent. An app's
+//! history is dropped after a day without tasks or requests.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Decides which apps have a history when there are too many.
+//!
+//! Namespaces get equal shares of the histories, and so do the frameworks in a namespace. A share
+//! that isn't needed goes to the others, and a framework's oldest apps keep theirs.
 
 use std::cmp::Reverse;
 

@@ -1,4 +1,7 @@
 //! What the plugins of one container are called with, and what they have answered.
+//!
+//! As in Mesos, each plugin gets the task's `NetworkInfo` below `org.apache.mesos` in `args`. An
+//! address that the task asks for is passed as `args.cni.ips`, and must be in the result.
 
 use std::net::{IpAddr, Ipv4Addr};
 

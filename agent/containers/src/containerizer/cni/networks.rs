@@ -2,6 +2,9 @@
 //!
 //! Each attachment has a task of its own, so a plugin that hangs delays no other container. Its network namespace
 //! is mounted in the work directory, so that DEL finds the interface also after a restart of the agent.
+//!
+//! A DEL that fails is repeated five times within about 20 minutes, and again at the agent's next
+//! start. A new container waits at most 5 s for the DELs in its networks.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};

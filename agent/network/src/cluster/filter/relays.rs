@@ -3,6 +3,17 @@
 //! Unless a member opens it by its own right, such a connection is *relayed*: those of the host's own programs,
 //! of published ports and of bridges. They take the tunnel with the addresses and the TTL that they would have on the
 //! LAN, so the other host judges them alike, and no client needs to know of the tunnel.
+//!
+//! A member's host drops what a peer sends to such a port outside the tunnel. Datagrams keep taking
+//! the tunnel for 10 minutes after a member's end, which covers a restart.
+//!
+//! A host can forget a relayed flow, as after `conntrack -F`. So that no answer leaves unencrypted,
+//! a member's datagram is dropped if it goes to a peer's port of 32768 or above, from a port that
+//! has received a relayed datagram within 7 days. Any other datagram from a mapped port begins an
+//! unencrypted connection, because gossip needs that, and is reported for an hour.
+//!
+//! A client behind a host's NAT may be given the source port of a relayed UDP flow that only the
+//! member's host remembers. Its datagrams are then dropped until it takes another port.
 
 use super::script::listed;
 use super::skeleton::Skeleton;

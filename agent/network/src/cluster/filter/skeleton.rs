@@ -7,6 +7,9 @@
 //!
 //! Containers on bridges get another such TTL, by which members' private ports refuse them on any host. So do the
 //! clients for which a host is the NAT router.
+//!
+//! The check of TTLs doesn't recognize a container behind a proxy, or behind a router that resets
+//! them. Because of these TTLs, `traceroute` in a member shows the hops only with `-I`.
 
 use std::net::Ipv4Addr;
 

@@ -1,6 +1,9 @@
 //! Decides which hosts are probed in a round, and which have a fault. Pure.
 //!
 //! A probe is a small and a large packet. Time is counted in rounds, so a stalled agent sees no fault.
+//!
+//! A host with traffic is probed every 3 s, at most 64 hosts in a second. Five losses in a row are
+//! a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
