@@ -21,6 +21,8 @@ pub struct Inventory {
     pub volumes: usize,
     /// The names of the cluster's volumes whose data is in it.
     pub named_volumes: Vec<String>,
+    /// The instances that have state in it outside of volumes, as in the `VOLUME` of an image.
+    pub instances_with_state: Vec<String>,
     /// Whether the host's kernel may have its part of the cluster's networks.
     pub has_networks: bool,
 }
@@ -55,6 +57,13 @@ impl Inventory {
         }
         let has_networks = work_dir.join(work_dir::NETWORK).exists();
         let named_volumes = meros_agent_storage::volumes::kept_in(work_dir.join(work_dir::VOLUMES));
-        Ok(Self { tasks: live.len(), has_networks, named_volumes, ..inventory })
+        let instances_with_state = meros_agent_storage::image_volumes::owned_in(work_dir);
+        Ok(Self {
+            tasks: live.len(),
+            has_networks,
+            named_volumes,
+            instances_with_state,
+            ..inventory
+        })
     }
 }

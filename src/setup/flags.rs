@@ -43,7 +43,7 @@ pub(crate) struct Leave {
     /// Leave although it ends tasks, deletes the last server's data, or costs the servers their majority
     #[arg(long)]
     pub(super) force: bool,
-    /// Leave although this host has the data of volumes, and delete that for good
+    /// Leave although this host has the data of volumes or instances, and delete that for good
     #[arg(long)]
     pub(super) delete_volumes: bool,
 }

@@ -182,6 +182,15 @@ async fn check_volumes() -> Result<(), Failure> {
     )
     .map_err(|failure| {
         failure.hint("`meros volume export` saves them; --delete-volumes deletes this host's copies for good")
+    })?;
+    require(
+        agent.instances_with_state.is_empty(),
+        &format!("leaving deletes the files of the instances {}", agent.instances_with_state.join(", ")),
+    )
+    .map_err(|failure| {
+        failure.hint(
+            "give their apps named volumes and move those, or remove the apps; --delete-volumes deletes the files for good",
+        )
     })
 }
 

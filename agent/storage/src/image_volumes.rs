@@ -86,6 +86,14 @@ fn owner(framework: &FrameworkId, label: &str) -> String {
     serde_json::json!([framework.as_str(), label]).to_string()
 }
 
+/// The labels of the folders that have to last. Marathon's are the ids of instances. Blocks.
+pub fn owned_in(work_dir: &Path) -> Vec<String> {
+    let all = paths::directories(&work_dir.join(work_dir::IMAGE_VOLUMES));
+    let owners = all.filter_map(|path| VolumeFolder(path).owner().ok()?);
+    let pairs = owners.filter_map(|owner| serde_json::from_str::<(String, String)>(&owner).ok());
+    pairs.map(|(_, label)| label).collect()
+}
+
 impl ImageVolumes {
     /// The folder that a task asks for.
     pub fn folder_of(

@@ -37,7 +37,7 @@ pub(crate) enum Verb {
     Remove(Removal),
     /// Set whether dead hosts are replaced early, which is the default
     ReplaceDead {
-        #[arg(value_name = "on|off", action = clap::ArgAction::Set, value_parser = BoolishValueParser::new())]
+        #[arg(value_name = "on|off", action = clap::ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
         is_on: bool,
         #[command(flatten)]
         cluster: Cluster,
