@@ -2,6 +2,9 @@
 //!
 //! Load balancers get a fixed delay to withdraw the task. If gateways have open requests for it, the delay lasts
 //! until the master says that they have ended, or up to a limit. A restart of the agent ends it.
+//!
+//! Nothing waits for the requests of a task that is unhealthy or not ready, has lost its volume, or
+//! is killed with a grace period of 0. A drain's grace period includes the wait.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! Remembers on which agents the tasks of one app or job have failed lately.
+//!
+//! An agent on which they keep failing is used only if no other has room. That doesn't apply while
+//! they have failed on more than half of all agents. If a task couldn't even be started, one
+//! failure is enough, on any number of agents.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

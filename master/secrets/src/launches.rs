@@ -2,6 +2,10 @@
 //!
 //! The check is for the framework's sake. The grant decides: it has the namespace of the role that the core has
 //! launched the task in.
+//!
+//! A missing secret gives TASK_ERROR only if the task's resources name their role. Otherwise the
+//! agent notices it, and the task fails. A task's namespace is the first part of its role if a
+//! namespace has that name, and otherwise `default`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,7 @@
 //! `--constraint`: where instances may run, in Swarm's syntax or Marathon's.
+//!
+//! `node.id`, `node.ip` and `node.platform.arch` compare an agent's label of that name, which an
+//! operator has to set.
 
 use crate::{Draft, Mistake};
 

@@ -1,4 +1,7 @@
 //! Decides on an app's number of instances after each measurement.
+//!
+//! An app doesn't become idle while a gateway is silent. During an update, the number keeps the
+//! waiting canaries and one old instance.
 
 use std::sync::Arc;
 

@@ -2,6 +2,9 @@
 //!
 //! Live settings (`routes`, `autoscale`, a canary's traffic) belong to no revision, and change beside a running
 //! deployment.
+//!
+//! A client may read an idle app and send it back with its 0 instances. So `"instances": 0`
+//! suspends an autoscaled app only in a request without `autoscale` and its label.
 
 use std::collections::BTreeMap;
 use std::mem::take;

@@ -1,4 +1,8 @@
 //! What a deployment inherits: from those that it replaces, and from the last leader.
+//!
+//! A forced change takes over the remaining work, also for other apps. Forced scaling, as by an
+//! external autoscaler, keeps an update's pause and approvals. A forced new revision begins at its
+//! first step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,6 +3,10 @@
 //! The first time soon after it runs, then once each interval, for as long as it runs and is to
 //! run. A check whose answers don't come back is not asked ever more often: as many questions may
 //! be under way as fit into its timeout.
+//!
+//! Gateways hold requests for an autoscaled app until an instance is ready. So its new instances
+//! are checked every 25 ms at first, and then after a twentieth of their age, within the check's
+//! grace period.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -18,6 +18,10 @@
 //!
 //! Changes of waiting apps are numbered, and the rest of each agent's last offer is remembered with the number at
 //! which it was compared. So an app meets an offer again only if one of them has changed.
+//!
+//! Masters of Mesos send no list of agents. Load is then the number of Marathon's instances, a task
+//! may go to an agent whose runtimes can't run it, and an instance without a task doesn't learn
+//! that its volume's agent is gone, so a user must wipe it.
 
 mod affinity;
 pub mod blockers;

@@ -4,6 +4,10 @@
 //! Without the master's list of agents there are none, and only the offers at hand count.
 //!
 //! A survey costs as much as there are agents. So their sum is limited, and further apps wait for their turn.
+//!
+//! An agent with fewer instances is awaited for up to 1.5 s, or for 5 s if it has no instance of
+//! any app. If no offer comes, no app waits for that agent during the next minute. Draining and
+//! deactivated agents aren't awaited.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! How many instances may run the target revision, and how many old ones have to stay.
+//!
+//! There is no pause at 100 %, unless that is the first step. An update that also lowers
+//! `instances` does so after the last approval. If the first step covers all instances, one old
+//! instance stays beside them, unless the upgrade strategy or a volume forbids that.
 
 use super::Revisions;
 use crate::apps::{Rollout, RunSpec};

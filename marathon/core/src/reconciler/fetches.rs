@@ -2,6 +2,11 @@
 //! mistyped tag or URL costs no downtime.
 //!
 //! Nothing is stored. A new leader asks again, and so does this one while an answer is missing.
+//!
+//! Each failure counts toward a rollout's `maxFailureRatio`. Until an agent has succeeded, a lost
+//! or drained instance comes back with the stable revision. The successor gets the downloaded files
+//! if it starts on that agent within two minutes, except in a namespace. With agents or masters of
+//! Mesos, the old instance may be stopped at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

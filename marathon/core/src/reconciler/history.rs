@@ -1,4 +1,8 @@
 //! The revisions of an app, as they follow from its stored versions.
+//!
+//! A revision is superseded if it was once stable, abandoned if it was replaced before its update
+//! finished, and untried if no instance has been up with it because the app had none. A rollback
+//! chooses an untried one only if there is no other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

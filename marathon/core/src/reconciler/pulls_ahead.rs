@@ -2,6 +2,8 @@
 //!
 //! No update waits for these pulls, or fails by them: that is left to [`super::fetches`]. An agent gets one at a time
 //! for each role, so they leave room for those requests. A pull ends with its update. Nothing is stored.
+//!
+//! Containers with `fetch` are left out, since a URI may be the registry's login.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Applies the options to all apps and pods in a group, for one deployment.
+//!
+//! Options that make sense only for one app, such as `--image`, are refused. An option that removes
+//! something applies to the members that have it, and `--replicas` to those that aren't global.
 
 use meros_cli_shared::failure::Failure;
 use meros_sdk::http::Method;
