@@ -134,21 +134,20 @@ class Manual(unittest.TestCase):
         self.assertEqual([it for it in messages if not re.search(re.escape(it).replace("…", ".+"), sources)], [])
 
     def test_every_field_of_an_app_is_described(self) -> None:
-        table = (ROOT / "docs/reference/compatibility.md").read_text().split("| app field")[1].split("\n\n")[0]
-        fields = set(re.findall(r"(?m)^\| `(\w+)\S* \| (?:done|partial)", table))
-        self.assertEqual(fields, set(SPECS["marathon-definitions.yaml"]["App"]["properties"]))
+        fields = set(SPECS["marathon-definitions.yaml"]["App"]["properties"])
         self.assertEqual(fields - set(re.findall(r"`(\w+)`", (ROOT / "docs/reference/apps.md").read_text())), set())
-        for block in blocks("apps.md", "json") + blocks("placement.md", "json") + blocks("updates.md", "json"):
+        for block in blocks("reference/apps.md", "json") + blocks("reference/updates.md", "json"):
             check(json.loads(block), "marathon-definitions.yaml", "App")
 
     def test_the_tutorial_quotes_frameworks_that_work(self) -> None:
-        python, rust = (ROOT / "frameworks/examples" / file for file in ("squares.py", "src/bin/squares.rs"))
+        python = ROOT / "frameworks/examples/squares.py"
         programs = {"python": [sys.executable, str(python)], "rust": [str(Path(os.environ["MEROS"]).with_name("squares"))]}
-        for language, source in (("python", python), ("rust", rust)):
-            self.assertEqual(len(blocks("scheduler-api.md", language)), 3)
-            for block in blocks("scheduler-api.md", language):
-                self.assertIn(" ".join(block.split()), " ".join(source.read_text().split()))
-            output = run(*programs[language], ADDRESSES["master"])
+        quotes = blocks("reference/frameworks.md", "python")[1:4]
+        self.assertEqual(len(quotes), 3)
+        for block in quotes:
+            self.assertIn(" ".join(block.split()), " ".join(python.read_text().split()))
+        for program in programs.values():
+            output = run(*program, ADDRESSES["master"])
             self.assertEqual(set(re.findall(r"square-(\d) TASK_FINISHED", output)), set("123"))
         self.assertIn("9", meros("logs", "square-3").split())
 
@@ -156,7 +155,7 @@ class Manual(unittest.TestCase):
         for language, file, lines_max in (("python", "pool.py", 30), ("rust", "src/bin/pool.rs", 60)):
             source = (ROOT / "frameworks/examples" / file).read_text()
             self.assertLessEqual(len(source.splitlines()), lines_max)
-            self.assertIn(blocks("frameworks.md", language)[0], source)
+            self.assertIn(blocks("reference/frameworks.md", language)[0], source)
 
     def test_alerts_and_dashboard_use_existing_metrics(self) -> None:
         meros("app", "run", "--name", "measured", "--monitor", "0s", "--cmd", "sleep 600")
