@@ -2,10 +2,21 @@
 
 /** @typedef {{ref: string, score: number, words: number}} Result */
 
-const GUIDE = /^guides\//;
+/** The pages on frameworks and GPUs are also their guides. */
+const GUIDE = /^(guides\/|reference\/(frameworks|gpus)\.)/;
 const GUIDE_WEIGHT = 3;
 /** What people type, and what the manual says. */
-const SYNONYMS = { node: "host", machine: "host", replica: "instance", autoscale: "scale automatically", delete: "remove", revert: "undo" };
+const SYNONYMS = {
+  node: "host",
+  machine: "host",
+  replica: "instance",
+  autoscale: "scale automatically",
+  delete: "remove",
+  revert: "undo",
+  postgres: "postgresql",
+  notification: "alert",
+  email: "mail",
+};
 
 /** mdBook's globals. @type {any} */
 const book = window;
