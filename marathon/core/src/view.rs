@@ -85,6 +85,9 @@ impl View {
     }
 
     /// The same without those that wait for a blue-green switch, which load balancers must not use.
+    ///
+    /// Load balancers read the task lists of the API, so these lists leave such instances out. Marathon's
+    /// events and the master's lists still show their tasks.
     pub fn serving_instances_of(
         &self,
         app: &PathId,

@@ -1,4 +1,7 @@
 //! Passes the outcomes of jobs on to their children. [`crate::rounds`] decides what follows.
+//!
+//! A child is also skipped in a round if it is suspended, or if its `overlap` forbids the run. A skip is
+//! passed on like any other outcome, so that children with `on: always` still run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

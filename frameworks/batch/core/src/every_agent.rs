@@ -3,6 +3,9 @@
 //! Offers don't show full agents, so the shell asks the master for a list. Each agent that meets the
 //! constraints gets an index, whose attempts are pinned to it. The list is read again while some of
 //! them wait, because the scheduler API doesn't report every agent that leaves.
+//!
+//! The list comes from the operator call GET_AGENTS, so the framework's principal must be allowed to make it.
+//! Deactivated agents are left out of the list, and get no index.
 
 use std::collections::BTreeSet;
 

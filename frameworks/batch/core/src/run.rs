@@ -123,6 +123,9 @@ impl RunInfo {
         if self.spec.every_agent { self.next_index } else { self.spec.completions }
     }
     /// The id of an attempt's task. The time keeps ids apart when a restored backup repeats run ids.
+    ///
+    /// Chronos ended an id with the job's arguments. Here the run's number takes their place, because an id
+    /// must be unique and can't contain `/`.
     pub fn task_id(&self, attempt: &Attempt) -> TaskId {
         let (job, due, run) = (&self.spec.id, self.scheduled_at, self.id);
         let Attempt { index, number, .. } = attempt;

@@ -81,6 +81,8 @@ pub(crate) fn runtime_needs(spec: &JobSpec) -> RuntimeNeeds {
 
 /// Gives the task's environment to a custom executor, and its command line as the task's data. The
 /// variables differ for each task, so each needs an executor of its own.
+///
+/// The framework never shuts an executor down, so the executor must exit after its task.
 fn use_executor(task: &mut v1::TaskInfo, executor: &str) {
     let mut command = task.command.take().unwrap_or_default();
     task.data = command.value.replace(executor.into()).map(Into::into);

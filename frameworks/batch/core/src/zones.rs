@@ -1,4 +1,7 @@
 //! The names of time zones: IANA's, and what Java adds to them for Chronos and Metronome.
+//!
+//! The rules of the zones are built into the program, and the host's database isn't read. So a change of a
+//! zone's rules takes effect only with a release that has it.
 
 use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
 

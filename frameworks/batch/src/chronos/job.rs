@@ -2,6 +2,10 @@
 //!
 //! Time zones may have Java's short names, such as `AET`, and offsets are written as `GMT+2`.
 //! `maxCompletionTime` counts from the start of the process, after the downloads.
+//!
+//! An unknown parent, time zone or constraint operator is refused. Chronos accepted such a job, and then hid
+//! it, used GMT, or dropped the constraint. An update without counters keeps them, and one with the same
+//! schedule keeps its position, because clients repeat their requests.
 
 use std::collections::BTreeSet;
 

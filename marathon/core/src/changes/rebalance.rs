@@ -3,6 +3,9 @@
 //! The reconciler replaces them within the disruption budget, like any other move. A deployment only
 //! locks the app and reports the end. The agents come with the request, because not every master
 //! sends its list.
+//!
+//! The choice doesn't consider free resources, unlike automatic rebalancing, which waits for an offer with
+//! room. A move whose replacement finds no room is given up later, in `rebalancing.rs`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -3,6 +3,9 @@
 //! A required anti-affinity also keeps the other app away, if both are in the same top-level group.
 //! Beyond it, a definition could block apps that its author may not change. Only databases that share a host path
 //! keep away from each other everywhere.
+//!
+//! A preference doesn't wait for the other app. So if both apps are deployed together, the preference is
+//! reliable only if the other app is also among the `dependencies`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

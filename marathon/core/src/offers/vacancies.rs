@@ -1,4 +1,8 @@
 //! For each global app, the agents that lack its current instance, and their back-offs.
+//!
+//! The restarts of an instance are stored with it, and a global app has no instance on an agent while it
+//! waits for a restart there. So a failover of Marathon during that wait resets the agent's count of
+//! restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

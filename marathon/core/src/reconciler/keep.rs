@@ -1,4 +1,7 @@
 //! Keeps an app's number of instances, and replaces none for its revision.
+//!
+//! An update whose deployment was stopped stays within its allowance. So a canary doesn't spread, and the new
+//! side of a blue-green update keeps running without serving.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! What differs among the tasks of one definition: Swarm's templates, and the volumes of numbers.
+//!
+//! Agents of Mesos name no architecture, so `{{.Node.Platform.Architecture}}` is empty on them.
 
 use std::borrow::Cow;
 

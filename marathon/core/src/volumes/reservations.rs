@@ -1,4 +1,8 @@
 //! Reserves an instance's resources, fits them to its definition, and launches it on them.
+//!
+//! A volume is resized before the next task starts. If its agent lacks the space, the task starts with the
+//! old size, and each later launch tries again. If the agent lacks CPUs, memory or ports for the new
+//! definition, the instance waits until there is room or the app is rolled back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

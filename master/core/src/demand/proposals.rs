@@ -1,6 +1,9 @@
 //! Finds the agents on which victims make room for a demand at the lowest cost.
 //!
 //! [`victims`] chooses among the tasks of one agent, and [`super::preemption`] asks their frameworks.
+//!
+//! An instance of Marathon with a persistent volume is never chosen. Its resources stay reserved for it after
+//! its task has ended, so evicting it would make no room.
 
 use std::collections::BTreeSet;
 

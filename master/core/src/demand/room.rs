@@ -1,4 +1,6 @@
 //! What a demand can have of one agent: now, and once certain tasks have ended.
+//!
+//! A demand can take over the holds of a lower priority. It takes over places only if its class preempts.
 
 use std::time::Duration;
 

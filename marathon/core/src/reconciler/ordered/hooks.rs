@@ -2,6 +2,10 @@
 //!
 //! Requests and results may get lost, so a request is repeated until it is answered. Its id follows from what is
 //! stored, and the agent keeps the last result, so a new leader usually doesn't run a command again.
+//!
+//! A command gets the cause of the stop in `MARATHON_STOP_REASON`, and the new number of instances in
+//! `MARATHON_APP_INSTANCES`. It must not end its task. If it keeps failing in a scale-down, a user can scale
+//! up again, force a change of the command, or give the instance up with `meros app replace`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
