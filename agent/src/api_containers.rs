@@ -2,6 +2,8 @@
 //!
 //! Each has a file in the work directory, written before its start and again before its end is forgotten.
 //! A standalone container stays until it is removed, a nested one at most as long as its parent runs.
+//!
+//! The agent neither rotates the output of such a container nor watches its use of the disk.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

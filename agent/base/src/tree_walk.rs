@@ -1,5 +1,8 @@
 //! Visits the entries of a directory tree that tasks may change meanwhile. It follows no link, and skips what
 //! disappears or can't be read.
+//!
+//! Each directory is opened by its whole path, so one whose path exceeds Linux's 4,096 bytes is
+//! skipped with its contents. Those files count toward no limit on disk use.
 
 use std::ffi::OsStr;
 use std::os::fd::OwnedFd;

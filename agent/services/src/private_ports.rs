@@ -4,6 +4,9 @@
 //! [enforces](PrivatePorts::enforce) that before it starts the container. A port stays private until another
 //! task gets it. The filter comes before all NAT, so it covers every runtime. The cluster network's filter
 //! also keeps containers on bridges from the private ports of its members.
+//!
+//! The filter recognizes the cluster's hosts by their announced IPv4 addresses. A host that
+//! connects from another address is refused, unless `--private-port-clients` names it.
 
 use std::collections::BTreeSet;
 use std::io;

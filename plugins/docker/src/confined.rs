@@ -2,6 +2,11 @@
 //!
 //! The daemon would follow any redirection of a team's registry, and use another team's layer for whoever names its
 //! digest. Here it gets only verified images, under names that follow from their contents.
+//!
+//! Of the daemon's settings for registries, only `registry-mirrors` apply, after the agent's own
+//! mirrors. During a pull, the work directory needs room for the new layers uncompressed, and a
+//! restart of the agent starts the download over. A daemon with containerd's image store takes only
+//! whole archives, so all layers are downloaded for it.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! The model and the memory of GPUs, which CDI files don't have. Blocks.
+//!
+//! The facts describe a whole card, also where each of its MIG slices counts as a GPU.
 
 use std::fs;
 use std::path::Path;

@@ -3,6 +3,8 @@
 //! Forwarding headers of an untrusted client are removed, also when spelled with underscores, and
 //! so are `Forwarded` and `Proxy`. Behind trusted proxies, the client is the last address in
 //! `X-Forwarded-For` that isn't trusted. `Forwarded` is then extended, but never read.
+//!
+//! Names of headers are passed on in lower case, whatever the client has sent.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

@@ -1,6 +1,9 @@
 //! The parts of images that this agent offers to others.
 //!
 //! They are open files without a name, so nothing of them outlasts the agent.
+//!
+//! The store empties the shelf when it removes unused images, and when a pull leaves the disk short
+//! of its headroom.
 
 use std::collections::VecDeque;
 use std::fs::File;

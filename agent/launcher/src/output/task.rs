@@ -1,4 +1,7 @@
 //! Copies the output of one task from its pipes to its sandbox. Blocks on the disk, never on a pipe.
+//!
+//! Each task costs the launcher two open files, or four without root. These count toward the limit
+//! that the launcher inherits from the agent.
 
 use std::fs::File;
 use std::io::{self, Write as _};

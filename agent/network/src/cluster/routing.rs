@@ -3,6 +3,10 @@
 //! The routes to members are in a table that only marked packets and the host's own use. For all others the pools
 //! are unreachable. Each of our devices checks the route back to a packet's source, with its mark. So without the
 //! filter, members can't send through this host either.
+//!
+//! That check has a gap if the host sets `rp_filter` to 2 for all devices, because the kernel uses
+//! the higher value. While the filter's table is missing, a member with `CAP_NET_RAW` can then send
+//! out with a source outside the pools.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -3,6 +3,9 @@
 //! A service has no rule or chain of its own, only elements of hash maps, so adding one costs the
 //! same however many exist. A map's key ends with a slot number. There is one rule for each size of
 //! pool in use: it draws a slot number from a range that only pools of that size have.
+//!
+//! The host needs a default route for its own programs to reach a virtual address, because the
+//! kernel looks for a route before it translates the destination.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;

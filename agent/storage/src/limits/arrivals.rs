@@ -1,5 +1,9 @@
 //! Limits the data that the agent itself writes to a volume: in an import, a restore or a move. No task writes it, so
 //! no eviction would stop it.
+//!
+//! A namespace's use is that of the last count. An agent learns the quota only after it has got the
+//! namespace's first task or volume, and applies none before that. A restore is judged by the
+//! snapshot's size, in which the holes of sparse files count as data.
 
 use std::io::{self, Read};
 use std::path::PathBuf;

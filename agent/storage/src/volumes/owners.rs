@@ -3,6 +3,8 @@
 //! A task of the type DOCKER has the host's ids where a daemon runs it, and those of `--userns-remap` where the built-in
 //! runtime does. So after a move, a restore or an import it may own none of its files. A mark beside the directory
 //! stays until its first writer starts. Nothing changes owners later, when tasks of both kinds may share it.
+//!
+//! The change of owners leaves the ids in ACL entries as they are.
 
 use std::fs::{self, File};
 use std::io;

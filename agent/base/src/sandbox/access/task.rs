@@ -1,4 +1,8 @@
 //! Gives a task access to its sandbox and its volumes.
+//!
+//! A task without an image that starts as root and then changes its user isn't admitted as that
+//! user. It reaches its sandbox only by relative paths, unless it first runs `setfacl -m u:USER:x
+//! ..`, and a volume only if that user already owns files there.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

@@ -1,4 +1,7 @@
 //! Reads the networks in `--network-cni-config-dir`. Blocks.
+//!
+//! A file of Mesos's type `mesos-cni-port-mapper` needs no program of Mesos: it is read as a list
+//! of its `delegate` and the plugin `portmap`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,7 @@
 //! Sysctls of a container's own namespaces, and its `oom_score_adj`.
+//!
+//! On an agent without root, some kernels, such as 6.1, hide `net.core.*`, so a task can't set
+//! those.
 
 use meros_launcher::setup::SetupStep;
 use meros_proto::docker_values::is_ipc_sysctl;

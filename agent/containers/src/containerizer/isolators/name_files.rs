@@ -1,4 +1,8 @@
 //! The host name, `/etc/hosts` and `/etc/resolv.conf`. The containers of a pod share them.
+//!
+//! A container's name server is that of its options or its CNI plugins, or else the agent's, or
+//! else the host's. In `add-host`, `host-gateway` is the host's address on the container's bridge,
+//! or 127.0.0.1 without a bridge.
 
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr};

@@ -14,6 +14,9 @@
 //!
 //! A client behind a host's NAT may be given the source port of a relayed UDP flow that only the
 //! member's host remembers. Its datagrams are then dropped until it takes another port.
+//!
+//! A host relays nothing while its table is missing. Its ICMP errors that quote relayed packets
+//! then leave unencrypted too.
 
 use super::script::listed;
 use super::skeleton::Skeleton;

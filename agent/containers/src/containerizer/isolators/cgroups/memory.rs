@@ -1,4 +1,7 @@
 //! Memory: a soft and a hard limit, and whether it was hit.
+//!
+//! With cgroups v1, the request of a task that can burst is its soft limit, which new kernels
+//! ignore. With v2, `memory.low` protects the request.
 
 use std::path::Path;
 

@@ -60,6 +60,9 @@ pub(super) fn fail_with(errno: i32) -> u32 {
 }
 
 /// `rules` gets a call's name and number; its first rule that matches decides.
+///
+/// The filter kills a process of any other architecture than those listed here, and so every 32-bit
+/// program on arm64.
 pub(super) fn compile(
     default: u32,
     rules: impl Fn(&str, u32) -> Vec<Rule>,
