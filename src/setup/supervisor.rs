@@ -6,6 +6,9 @@
 //! | HUP | is passed on to the roles that reload files, and replaces the gateway without closing its ports |
 //! | USR1 | is passed on to the agent, which ends its tasks and leaves |
 //! | USR2 | restarts the roles that another `meros init` or `join` has marked |
+//!
+//! An upgrade doesn't replace the supervisor. It runs the earlier release until its own next start, but
+//! starts the roles from the installed program.
 
 use std::collections::BTreeMap;
 use std::env;

@@ -1,4 +1,8 @@
 //! Runs the roles with the package's units, which it installs for a program that came without the package.
+//!
+//! At a shutdown, `tasks-of-meros.service` ends the tasks with a second `meros agent`, which reads only the
+//! agent's files of variables. So the agent's settings must be in those files, and not flags in its
+//! `ExecStart`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,7 @@
 //! Chooses one certificate for each name: a valid one, then a supplied one, then the one that lasts longest.
+//!
+//! A supplied certificate counts only for those of its names that belong to its namespace. But gateways show
+//! a wildcard certificate also for a name that was granted to another namespace, until that name has its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! Their tasks still serve, and would lose their endpoints. An agent whose host answers the leader's probe isn't one of
 //! them: then the agent itself hangs.
+//!
+//! Only an agent that has registered with this leader can count as cut off. A master that begins to lead
+//! behind a broken link marks the agent unreachable when its time to register again is over.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! A request is repeated only if it can't have arrived. The texts of errors are those that clients already
 //! know from standbys: see `NO_LEADER` of the command line.
+//!
+//! WebSockets aren't forwarded, since no API uses them.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
 //! Verifies ID tokens (OpenID Connect Core 3.1.3.7). Pure.
 //!
 //! Only algorithms with public keys exist here, so `none` and HMAC can't be chosen by a token's header.
+//!
+//! A token must be signed with RSA of at least 2,048 bits, P-256, P-384 or Ed25519, and can't be encrypted.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

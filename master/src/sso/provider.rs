@@ -1,4 +1,7 @@
 //! Talks to one identity provider: discovery, keys, and the endpoints of both flows.
+//!
+//! The masters prove that they are the client with its secret, or with PKCE alone. Their requests obey
+//! `HTTPS_PROXY`, unless the issuer is on loopback.
 
 use std::net::IpAddr;
 use std::sync::Arc;

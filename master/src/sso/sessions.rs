@@ -1,6 +1,10 @@
 //! The sessions of providers' users: tokens in the namespace `default` whose status names their origin.
 //!
 //! A session stops working when it expires or its provider changes, without any write. [`remove_ended`] only tidies up.
+//!
+//! A session is never refreshed, and there is no logout at or by the provider. A user has a cluster's group
+//! only if that names the user or one of the user's groups at the provider; having the same name isn't
+//! enough.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,9 @@
 //! Where the frameworks' leaders and the agents are, as the leading master knows it.
 //!
 //! Only a framework's leader subscribes, and it announces its address then. So nothing is polled.
+//!
+//! A framework's `webui_url` is never used as its address, and the announcement of a namespace's member is
+//! ignored.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,7 @@
 //! Starts a survey in each sample interval, and when a watcher names further apps.
+//!
+//! One thread adds up the samples of all tasks, which limits the size of a cluster. A longer
+//! `--usage-interval` lowers that cost.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

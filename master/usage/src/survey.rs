@@ -1,4 +1,7 @@
 //! Adds up the samples of a snapshot's tasks by app and agent, and for the cluster.
+//!
+//! The tasks of other frameworks than Marathon form an app by their name. A pod's instance counts once. A
+//! task whose app gets no history still counts for its agent and the cluster.
 
 use std::collections::{HashMap, HashSet};
 use std::hint::black_box;

@@ -1,4 +1,7 @@
 //! Turns each step of a service's `pre_start` into a service of its own, whose end the next one waits for.
+//!
+//! The steps are named `SERVICE-pre-start-1` and so on. A step has its service's constraints, but isn't tied
+//! to an instance, so it may run on another agent than the service.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! A project's networks. Each is a group in DNS, and in a cluster with a pool also a cluster network.
+//!
+//! A deployed project keeps its [`Fabric`] while it has any service, so that adding a pool restarts nothing.
+//! `down` only suspends an app with persistent volumes, so such a project stays on bridges until
+//! `down --volumes`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,12 @@
 //! `meros upgrade-host`, and the hidden command with which an agent does one step.
+//!
+//! A host takes its steps through its agent, because no other role runs as root. So a server without an agent
+//! needs `upgrade-host`, and so does a host whose agent's firewall rules close `/sessions/upgrade` or
+//! `/api/v1`.
+//!
+//! If a master or an agent fails after its restart, an ordered step puts the earlier program back. That
+//! bypasses dpkg, so `dpkg --verify` lists the file until the next installation. `upgrade-host` puts nothing
+//! back: the operator runs it again with the previous release's package.
 
 use std::io::{self, Read as _};
 use std::path::PathBuf;

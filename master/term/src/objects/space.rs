@@ -3,6 +3,9 @@
 //! An object of any kind counts with all its rows. No change or check visits other objects or namespaces.
 //!
 //! Invariant: what is set aside for all namespaces is at most [`SHARES_BYTES`], and each one's rows fit into its part.
+//!
+//! An eighth of a share is left for tokens and claims. Members who fill that too must remove some before an
+//! app can use another secret or version, since Marathon first has to store its claim.
 
 use std::collections::BTreeMap;
 

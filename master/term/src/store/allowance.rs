@@ -1,6 +1,9 @@
 //! A namespace's share of the store: the stores named `NAMESPACE` and `NAMESPACE.…`.
 //!
 //! The store's leader checks before it proposes, so the replicated rules stay the same for all releases.
+//!
+//! Only bytes are set aside for a namespace, and names of stores aren't. The store has 10,000 names, so a
+//! cluster with more than 2,500 namespaces needs a lower limit `stores` than the default of 4.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! `meros top`: what tasks use, by the leader's samples. Tasks without a sample are measured at their agents.
+//!
+//! The memory in a sample is the working set, but that of a measured task is only the resident part. So a new
+//! task's figure can jump when its samples begin.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,9 @@
 //! Binds a project's new volumes to the agents whose Docker daemons have data under their names, as after release 0.2.0.
 //! Otherwise a service would start on any agent, with an empty volume.
+//!
+//! Only projects in the namespace `default` are searched, and only for volumes that have no data in the
+//! cluster. The copies on the agents that weren't chosen stay, so an `up` after `down --volumes` finds them
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

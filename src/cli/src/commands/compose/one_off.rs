@@ -2,6 +2,9 @@
 //!
 //! Invariant: it creates only what the project lacks. No deployed service, secret, config, network, tag or merged
 //! folder changes.
+//!
+//! The command has the image and the variables of the user's files, but the secrets, configs and merged
+//! files that are deployed.
 
 use std::fs;
 use std::os::unix::fs::FileTypeExt;
