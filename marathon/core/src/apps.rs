@@ -51,7 +51,6 @@ pub(crate) use restart::RestartCondition;
 pub use restart::RestartPolicy;
 pub use rollout::{Rollback, Rollout, Share, Traffic};
 pub use secrets::{SecretSource, Secrets};
-pub(crate) use state::is_scratch;
 
 /// The definition of an app or a pod. The core says "app" for both where they don't differ.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -2,9 +2,10 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use meros_objects::kinds::volume::known_paths::is_scratch;
 use meros_proto::docker_mounts::{Mount, MountKind, Volume};
 
-use super::{Parameter, RunSpec, VolumeSource, is_scratch};
+use super::{Parameter, RunSpec, VolumeSource};
 
 /// What an option of `docker run` mounts. Without a source, a volume is like one of the image, and hides nothing.
 struct OptionMount {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
+use meros_objects::kinds::volume::known_paths::{is_scratch, may_hold_data};
 use meros_objects::kinds::volume::{
     SentFiles, Writer, expected_database, is_same_server, is_server, named_data_directory,
 };
@@ -11,37 +12,6 @@ use meros_proto::labels::{FILES, STATELESS};
 
 use super::RunSpec;
 use super::mounts::{HostMount, plain};
-
-/// Nothing below these has to last, in a container or on a host.
-const SCRATCH: [&str; 6] = ["/tmp", "/run", "/var/run", "/var/tmp", "/var/log", "/var/cache"];
-/// Each host has its own, with no data of an app.
-const OF_SYSTEM: [&str; 11] = [
-    "/bin",
-    "/boot",
-    "/dev",
-    "/etc",
-    "/lib",
-    "/lib64",
-    "/proc",
-    "/sbin",
-    "/sys",
-    "/usr",
-    "/var/lib/docker",
-];
-
-/// Whether a path is for temporary files, logs or caches.
-pub(crate) fn is_scratch(path: &str) -> bool {
-    SCRATCH.iter().any(|top| Path::new(path).starts_with(top))
-}
-
-fn may_hold_data(host_path: &str) -> bool {
-    let path = Path::new(host_path);
-    path.is_absolute()
-        && path.parent().is_some()
-        && path.extension().is_none_or(|extension| extension != "sock")
-        && !is_scratch(host_path)
-        && !OF_SYSTEM.iter().any(|top| path.starts_with(top))
-}
 
 impl RunSpec {
     /// Whether its instances have no state, whatever they write.
@@ -145,20 +115,5 @@ impl RunSpec {
 
     pub(crate) fn repository(&self) -> Option<String> {
         self.container.as_ref()?.image().map(Writer::repository_of)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_absolute_host_paths_outside_the_systems_folders_may_hold_data() {
-        for path in ["/srv/db", "/var/lib/app", "/home/me/site", "/tmpfiles", "/data.db"] {
-            assert!(may_hold_data(path), "{path}");
-        }
-        for path in ["/", "data", "/etc/ssl", "/var/cache/app", "/tmp/a", "/srv/app.sock"] {
-            assert!(!may_hold_data(path), "{path}");
-        }
     }
 }

@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meros_objects::kinds::volume::known_paths::is_scratch;
 use meros_proto::ids::AgentId;
 use meros_proto::labels::{IMAGE_VOLUMES, KEEP_FILES, REVISION};
 use meros_proto::time::Now;
 use meros_proto::v1;
 
-use crate::apps::is_scratch;
 use crate::instances::{Goal, Instance, InstanceId};
 use crate::offers::blockers::{Blocker, RESTART_TIME};
 use crate::path_id::PathId;

@@ -9,7 +9,7 @@ mod steps;
 use meros_api::workload::{Field, Labels};
 use meros_proto::labels::COMPOSE_SERVICE;
 
-pub use self::removals::{Removal, Removals, Wishes};
+pub use self::removals::{Removal, Removals, Wishes, host_data};
 pub use self::steps::{
     Action, NextRun, PlannedStep, Store, Wait, Waiting, is_outdated, steps, unhealthy,
 };

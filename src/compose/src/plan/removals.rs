@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use meros_api::workload::Workload;
 use meros_draft::{Mistake, named_volumes};
+use meros_proto::labels::{GLOBAL, STATELESS};
+use meros_volumes::known_paths::may_hold_data;
 
 use super::service_of;
 use crate::stack::Stack;
@@ -69,6 +71,7 @@ impl<'a> Removals<'a> {
             .into_iter()
             .partition(|member| wishes.prunes || selected.contains(name(member)));
         check_writers(&wanted, &own, &orphans)?;
+        check_host_data(&wanted, &own, &orphans)?;
 
         let staying = wanted.iter().chain(unselected).chain(orphans.iter().copied());
         let mut warnings = left_volumes(&going, staying);
@@ -107,6 +110,38 @@ fn check_writers(
         }
     }
     Ok(())
+}
+
+/// Marathon starts a new app on the host of a removed one with the same path. Beside that one, it could start anywhere.
+fn check_host_data(
+    wanted: &[Workload],
+    own: &[&Workload],
+    orphans: &[&Workload],
+) -> Result<(), Mistake> {
+    for service in wanted.iter().filter(|service| own.iter().all(|old| old.id() != service.id())) {
+        let paths = host_data(service);
+        for orphan in orphans {
+            if let Some(path) = host_data(orphan).intersection(&paths).next() {
+                let (new, old) = (service.id(), orphan.id());
+                let what = format!(
+                    "{new} could start on another host than {old}, which has files in {path}"
+                );
+                return Err(Mistake::new(what)
+                    .hint(format!("--prune removes {old} first, and {new} gets its host")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The writable host paths that keep an app of at most one instance on its host.
+pub fn host_data(member: &Workload) -> BTreeSet<String> {
+    let is_single = member.instances().is_some_and(|instances| instances <= 1)
+        && member.labels().of(STATELESS) != Some("true")
+        && member.labels().of(GLOBAL).is_none();
+    let writable = member.volumes().iter().filter(|volume| is_single && !volume.is_read_only());
+    let paths = writable.filter_map(|volume| volume.host_path.given());
+    paths.filter(|path| may_hold_data(path)).cloned().collect()
 }
 
 /// Names the volumes that only the services which are `going` write to.

@@ -16,6 +16,10 @@ fn service(word: &str) -> (&str, Value) {
     let mut keys = match name {
         "web" | "cache" => json!({"restart": "always"}),
         "db" | "store" => json!({"restart": "always", "volumes": ["data:/data"]}),
+        "notes" | "memos" => json!({"restart": "always", "volumes": ["/srv/notes:/data"]}),
+        "proxy" | "watcher" => {
+            json!({"restart": "always", "volumes": ["/run/docker.sock:/socket"]})
+        }
         "reader" => json!({"restart": "always", "volumes": ["data:/data:ro"]}),
         "disk" => json!({"restart": "always", "volumes": ["kept:/data"]}),
         "api" => json!({"restart": "always", "depends_on": awaits("migrate")}),

@@ -8,11 +8,11 @@ use serde::Deserialize;
 
 use crate::{Key, Kind, Object, Spec, Table};
 
-pub use meros_volumes::csi;
 pub use meros_volumes::{
     Mode, Writer, WriterReport, Writing, accept_command, expected_database, is_same_server,
     is_server, named_data_directory,
 };
+pub use meros_volumes::{csi, known_paths};
 
 impl Spec for Volume {
     const KIND: Kind = Kind {

@@ -1,7 +1,7 @@
 //! `--prune`: removes what a set has created and its files no longer define.
 //!
-//! An app is removed once the apps of the files run, or before that if they need one of its ports
-//! or volumes. Nothing is pruned if a file or folder was skipped.
+//! An app is removed once the apps of the files run, or before that if they need one of its ports,
+//! volumes or host paths. Nothing is pruned if a file or folder was skipped.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -35,13 +35,15 @@ use crate::commands::compose::applied::{self, Options};
 pub(super) struct Pruning {
     /// Each with its definition.
     going: Vec<(Item, Value)>,
+    /// Each with the reason.
+    staying: Vec<(Item, &'static str)>,
     /// What another set has now.
     ceded: Vec<Item>,
     /// What the apps, jobs and projects of the files use.
     wanted: BTreeSet<Use>,
 }
 
-/// An app goes once those of the files run, unless they need one of its ports or volumes.
+/// An app goes once those of the files run, unless they need something that only one app can have.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     BeforeSuccessors,
@@ -54,12 +56,25 @@ impl Pruning {
         wanted: BTreeSet<Use>,
         deletes_data: bool,
     ) -> Result<Self, Failure> {
-        let mut plan = Self { wanted, ..Self::default() };
-        if set.abandoned.is_empty() {
-            return Ok(plan);
+        let of_others =
+            if set.abandoned.is_empty() { BTreeSet::new() } else { set.items_of_others().await? };
+        let plan = Self::decide(&set.abandoned, &of_others, wanted, deletes_data);
+        for (item, why) in &plan.staying {
+            let item = item.to_string();
+            errln!("warning: {} is no longer in the files, but stays: {why}", escape(&item));
         }
-        let of_others = set.items_of_others().await?;
-        for (item, definition) in &set.abandoned {
+        Ok(plan)
+    }
+
+    /// Pure. `of_others` is what other sets have.
+    fn decide(
+        abandoned: &[(Item, Value)],
+        of_others: &BTreeSet<Item>,
+        wanted: BTreeSet<Use>,
+        deletes_data: bool,
+    ) -> Self {
+        let mut plan = Self { wanted, ..Self::default() };
+        for (item, definition) in abandoned {
             let why = if of_others.contains(item) {
                 plan.ceded.push(item.clone());
                 "another set has it"
@@ -74,12 +89,9 @@ impl Pruning {
                 plan.going.push((item.clone(), definition.clone()));
                 continue;
             };
-            errln!(
-                "warning: {} is no longer in the files, but stays: {why}",
-                escape(&item.to_string())
-            );
+            plan.staying.push((item.clone(), why));
         }
-        Ok(plan)
+        plan
     }
 
     pub(super) fn changes(&self) -> impl Iterator<Item = previews::Change> {
@@ -165,5 +177,93 @@ fn has_data(item: &Item, definition: &Value) -> bool {
             .chain([definition])
             .filter_map(|it| Workload::deserialize(it).ok())
             .any(|it| !removal::persistent_volumes(&it).is_empty()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meros_objects::Key;
+    use meros_objects::kinds::secret::Secret;
+    use serde_json::json;
+
+    use super::*;
+
+    /// What becomes of `old` if the files have only `new`.
+    fn fate(old: &(Item, Value), new: &Value, deletes_data: bool) -> &'static str {
+        let moved = BTreeSet::from([Item::App("/moved".into())]);
+        let plan = Pruning::decide(std::slice::from_ref(old), &moved, uses::of(new), deletes_data);
+        match plan.staying.first() {
+            Some((_, why)) => why,
+            None if plan.apps(Phase::BeforeSuccessors).count() == 1 => "goes first",
+            None if plan.going.len() == 1 => "goes last",
+            None => "is forgotten",
+        }
+    }
+
+    fn app(id: &str, mut fields: Value) -> (Item, Value) {
+        fields["id"] = id.into();
+        (Item::App(id.into()), fields)
+    }
+
+    fn mounting(volume: &Value) -> Value {
+        json!({"container": {"volumes": [volume]}})
+    }
+
+    #[test]
+    fn a_renamed_app_goes_first_only_if_its_successor_needs_what_it_has() {
+        let host =
+            |path, mode| mounting(&json!({"containerPath": "/d", "hostPath": path, "mode": mode}));
+        let mut replicas = host("/srv/data", "RW");
+        replicas["instances"] = 3.into();
+        for (fields, expected) in [
+            (json!({"cmd": "work"}), "goes last"),
+            (json!({"portDefinitions": [{"port": 8000}]}), "goes first"),
+            (json!({"portDefinitions": [{"port": 0}]}), "goes last"),
+            (json!({"portDefinitions": [{"labels": {"VIP_0": "/web:80"}}]}), "goes first"),
+            (json!({"portDefinitions": [{"labels": {"MEROS_PUBLISH": "80"}}]}), "goes first"),
+            (json!({"routes": [{"domains": ["a.test"]}]}), "goes first"),
+            (json!({"healthChecks": [{"port": 80}], "env": {"port": "80"}}), "goes last"),
+            (json!({"networks": [{"name": "shop"}]}), "goes last"),
+            (json!({"secrets": {"a": {"source": "key"}}}), "goes last"),
+            (mounting(&json!({"external": {"name": "data"}})), "goes first"),
+            (host("/srv/data", "RW"), "goes first"),
+            (host("/srv/data", "RO"), "goes last"),
+            (host("/var/log/app", "RW"), "goes last"),
+            (replicas, "goes last"),
+        ] {
+            let (old, new) = (app("/old", fields.clone()), app("/new", fields).1);
+            assert_eq!(fate(&old, &new, false), expected, "{new}");
+            assert_eq!(fate(&old, &json!([]), false), "goes last", "{new}");
+        }
+    }
+
+    #[test]
+    fn data_namespaces_and_what_others_need_stay() {
+        let object = |key| (Item::Object(key), json!({}));
+        let volume = object(Key::of::<Volume>("default", "data"));
+        let secret = object(Key::of::<Secret>("default", "key"));
+        let resident =
+            app("/db", mounting(&json!({"containerPath": "d", "persistent": {"size": 5}})));
+        let mut user = mounting(&json!({"external": {"name": "data"}}));
+        user["secrets"] = json!({"a": {"source": "key"}});
+        let (none, is_used) = (json!([]), "an app or a job of the files uses it");
+        for (old, new, deletes_data, expected) in [
+            (&volume, &none, false, "--volumes removes it with its data"),
+            (&volume, &none, true, "goes last"),
+            (&volume, &user, true, is_used),
+            (&secret, &none, false, "goes last"),
+            (&secret, &user, false, is_used),
+            (&resident, &none, false, "--volumes removes it with its data"),
+            (&resident, &none, true, "goes last"),
+            (&app("/moved", json!({})), &none, true, "another set has it"),
+            (
+                &object(Key::of::<Namespace>("", "shop")),
+                &none,
+                true,
+                "`meros namespace remove` removes it with all that it has",
+            ),
+        ] {
+            assert_eq!(fate(old, new, deletes_data), expected, "{}", old.0);
+        }
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use meros_api::workload::{App, Workload};
 use meros_cli_shared::cluster::namespace;
+use meros_compose::plan::host_data;
 use meros_draft::json::{items, text};
 use meros_objects::kinds::network::Network;
 use meros_objects::kinds::secret::{Config, Secret};
@@ -10,6 +12,7 @@ use meros_objects::kinds::volume::Volume;
 use meros_objects::{Key, Spec};
 use meros_proto::labels::{PUBLISH, PUBLISH_LOCAL, ROUTES};
 use meros_secrets::{Reference, Store};
+use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 /// Without its namespace, so two that are equal may still be different things.
@@ -20,6 +23,8 @@ pub(super) enum Use {
     /// A virtual address, or a domain with a path.
     Address(String),
     Volume(String),
+    /// One that keeps its app on a host. A successor gets that host once the app is removed.
+    HostPath(String),
     Network(String),
     Secret(String),
     Config(String),
@@ -39,7 +44,7 @@ impl Use {
 
     /// Whether only one app can have it at a time.
     pub(super) fn is_exclusive(&self) -> bool {
-        matches!(self, Self::Port(_) | Self::Address(_) | Self::Volume(_))
+        matches!(self, Self::Port(_) | Self::Address(_) | Self::Volume(_) | Self::HostPath(_))
     }
 
     fn of_secret(entry: &Value) -> Option<Self> {
@@ -56,6 +61,12 @@ impl Use {
 /// Also takes lists of definitions.
 pub(super) fn of(definition: &Value) -> BTreeSet<Use> {
     let mut all = BTreeSet::from_iter(items(definition).flat_map(of));
+    if definition.get("container").is_some()
+        && let Ok(mut app) = App::deserialize(definition)
+    {
+        app.instances.set(app.instances.given().copied().unwrap_or(1));
+        all.extend(host_data(&Workload::App(app.into())).into_iter().map(Use::HostPath));
+    }
     for (key, value) in definition.as_object().into_iter().flatten() {
         let name = |value: &Value| value.as_str().unwrap_or(text(&value["name"])).to_owned();
         match key.as_str() {
