@@ -16,6 +16,7 @@ const SYNONYMS = {
   postgres: "postgresql",
   notification: "alert",
   email: "mail",
+  who: "audit",
 };
 
 /** mdBook's globals. @type {any} */

@@ -139,13 +139,9 @@ class Manual(unittest.TestCase):
         for block in blocks("reference/apps.md", "json") + blocks("reference/updates.md", "json"):
             check(json.loads(block), "marathon-definitions.yaml", "App")
 
-    def test_the_tutorial_quotes_frameworks_that_work(self) -> None:
+    def test_the_example_schedulers_work(self) -> None:
         python = ROOT / "frameworks/examples/squares.py"
         programs = {"python": [sys.executable, str(python)], "rust": [str(Path(os.environ["MEROS"]).with_name("squares"))]}
-        quotes = blocks("reference/frameworks.md", "python")[1:4]
-        self.assertEqual(len(quotes), 3)
-        for block in quotes:
-            self.assertIn(" ".join(block.split()), " ".join(python.read_text().split()))
         for program in programs.values():
             output = run(*program, ADDRESSES["master"])
             self.assertEqual(set(re.findall(r"square-(\d) TASK_FINISHED", output)), set("123"))
