@@ -128,6 +128,8 @@ labels! {
     APP = "MEROS_APP", [];
     /// Of a task: the next one with this value gets the `VOLUME`s of its image. Of a status: their paths.
     IMAGE_VOLUMES = "MEROS_IMAGE_VOLUMES", [];
+    /// Of a task: those `VOLUME`s have state, so the agent looks for a database in them before the start.
+    HAS_STATE = "MEROS_HAS_STATE", [];
     /// Of a task, once for each host path that it names: the agent refuses the task if other hosts may have that path too.
     LOCAL_PATH = "MEROS_LOCAL_PATH", [];
     /// Of a task: the agent confines it. The master sets it, to the namespace. On any other task it only takes rights away.

@@ -185,7 +185,7 @@ async fn check_volumes() -> Result<(), Failure> {
     })?;
     require(
         agent.instances_with_state.is_empty(),
-        &format!("leaving deletes the files of the instances {}", agent.instances_with_state.join(", ")),
+        &format!("leaving deletes the files that these tasks keep outside volumes: {}", agent.instances_with_state.join(", ")),
     )
     .map_err(|failure| {
         failure.hint(

@@ -66,6 +66,7 @@ class Writers(Hosts):
             self.start_two_at_once_on_an_empty_volume()
             self.name_one_folder_twice()
             self.reach_a_servers_folder_by_other_names()
+            self.start_postgres_from_an_image_of_another_name()
 
     def reach_a_servers_folder_by_other_names(self) -> None:
         self.one.run("mkdir -m 777 /var/lib/cache-data && ln -s cache-data /var/lib/cache-link")
@@ -138,21 +139,24 @@ class Writers(Hosts):
     def test_a_server_of_any_image_opens_the_database_of_its_mount(self) -> None:
         with self.logs_on_failure():
             self.start(with_docker=True)
+            if self.with_docker:
+                self.one.run(" && ".join(f"docker load --input {IMAGES}/{name}.tar" for name in ("postgres", "patroni", "redis")))
+                self.fails("app run --name above -v above:/var/lib/postgresql postgres", "Mount the volume at /var/lib/postgresql/data")
+                meros(self.one, "app remove above")
             self.start_postgres_from_an_image_of_another_name()
             self.send_redis_elsewhere_by_a_script()
 
     def start_postgres_from_an_image_of_another_name(self) -> None:
         """The image `patroni` starts like `postgres`, but nothing in an app's definition says so."""
         one, volume = self.one, "-v pg:/var/lib/postgresql/data"
-        if self.with_docker:
-            one.run(f"docker load --input {IMAGES}/postgres.tar && docker load --input {IMAGES}/patroni.tar")
 
         def sql(app: str, query: str) -> str:
             return eventually(one, f"{MEROS} exec {app} -- psql postgres://postgres:secret@127.0.0.1 -Atc '{query}'").strip()
 
         meros(one, f"app run --name db {volume} -e POSTGRES_PASSWORD=secret --monitor 0s postgres")
         sql("db", "create table orders as select 42")
-        self.fails(f"app run --name own {volume} patroni", "a database (PostgreSQL), and /db writes to it")
+        for mount in (volume, "-v pg:/srv/anywhere"):
+            self.fails(f"app run --name own {mount} patroni", "a database (PostgreSQL), and /db writes to it")
         meros(one, "app remove db")
 
         elsewhere = "sh -c 'export PGDATA=/tmp/new; exec docker-entrypoint.sh postgres'"
@@ -162,20 +166,25 @@ class Writers(Hosts):
         meros(one, f"app run --name own {volume} --monitor 0s patroni")
         self.assertEqual(sql("own", "table orders"), "42")
         eventually(one, f"{MEROS} exec own -- sh -c '! test -e /var/lib/postgresql/data/MEROS_MISSED'")
-        meros(one, f"app run --name db {volume} --detach postgres")
-        self.shows("why db", "where postgres (process")
-        meros(one, "app remove db")
+        for image, mount in (("postgres", volume), ("busybox sleep 600", "-v pg:/srv/anywhere")):
+            meros(one, f"app run --name rival {mount} --detach {image}")
+            self.shows("why rival", "where postgres (process")
+            meros(one, "app remove rival")
+        meros(one, "app remove own")
 
     def send_redis_elsewhere_by_a_script(self) -> None:
         one = self.one
-        if self.with_docker:
-            one.run(f"docker load --input {IMAGES}/redis.tar")
         one.run("mkdir -m 777 /var/lib/queue")
-        meros(one, "app run --name queue -v /var/lib/queue:/data --monitor 2s redis")
-        eventually(one, f"{MEROS} exec queue -- sh -c 'redis-cli set order 42 && redis-cli save'")
-        self.fails("app update queue --cmd 'cd /tmp; exec redis-server'", "has started without the database in /data")
-        meros(one, "app rollback queue")
-        self.assertEqual(eventually(one, f"{MEROS} exec queue -- redis-cli get order").strip(), "42")
+        for app, mount in (("on-host", "-v /var/lib/queue:/data"), ("in-image", ""), ("named", "-v queue:/data")):
+            meros(one, f"app run --name {app} {mount} --monitor 2s redis")
+            eventually(one, f"{MEROS} exec {app} -- sh -c 'redis-cli set order 42 && redis-cli save'")
+            for change, why in (
+                ("--cmd 'cd /tmp; exec redis-server'", "has started without the database in /data"),
+                ("-- redis-server --appendonly yes", "would start without the keys in /data/dump.rdb"),
+            ):
+                self.fails(f"app update {app} {change}", why)
+                meros(one, f"app rollback {app}")
+                self.assertEqual(eventually(one, f"{MEROS} exec {app} -- redis-cli get order").strip(), "42")
 
     def test_a_volume_keeps_its_mode_and_its_app(self) -> None:
         with self.logs_on_failure():

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_proto::ids::{AgentId, ExecutorId, FrameworkId, IdError, OperationId, TaskId};
 use meros_proto::labels::{
-    APP, ENDING, FILES, KILL_DELAY, KILL_DELAY_MAX, LOCAL_PATH, OWNER, WORKSPACE,
+    APP, ENDING, FILES, HAS_STATE, KILL_DELAY, KILL_DELAY_MAX, LOCAL_PATH, OWNER, WORKSPACE,
 };
 use meros_proto::link;
 use meros_proto::resources::{
@@ -131,6 +131,7 @@ impl TaskSpec {
                     || has_plugins
                     || has_gpus
                     || has_files
+                    || label(&info, HAS_STATE).is_some()
                     || label(&info, LOCAL_PATH).is_some()),
             executor: executor.map(Arc::new),
             needs,

@@ -48,13 +48,15 @@ impl Hook for ServerWatches {
         stop: &'a CancellationToken,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let Some(plan) = self.volumes.plan_watch(&job.spec, &additions.mounts) else {
+            let planned =
+                stop.run_until_cancelled(self.volumes.plan_watch(&job.spec, &additions.mounts));
+            let Some(plan) = planned.await.ok_or("it was killed")? else {
                 return Ok(());
             };
             // The server of a network file system may hang.
             let searched = stop.run_until_cancelled(aside("databases", || plan.begin())).await;
             if let Some(watch) =
-                searched.ok_or("it was killed")?.ok_or("no thread could be started")?
+                searched.ok_or("it was killed")?.ok_or("no thread could be started")??
             {
                 spawn(follow(self.core.clone(), job.spec.container.clone(), watch));
             }

@@ -86,12 +86,20 @@ fn owner(framework: &FrameworkId, label: &str) -> String {
     serde_json::json!([framework.as_str(), label]).to_string()
 }
 
-/// The labels of the folders that have to last. Marathon's are the ids of instances. Blocks.
+/// The framework's id, and the label.
+fn parse_owner(owner: &str) -> Option<(String, String)> {
+    serde_json::from_str(owner).ok()
+}
+
+/// The names of the tasks whose folders have to last, and may hold data. A label ends with that name. Blocks.
 pub fn owned_in(work_dir: &Path) -> Vec<String> {
-    let all = paths::directories(&work_dir.join(work_dir::IMAGE_VOLUMES));
-    let owners = all.filter_map(|path| VolumeFolder(path).owner().ok()?);
-    let pairs = owners.filter_map(|owner| serde_json::from_str::<(String, String)>(&owner).ok());
-    pairs.map(|(_, label)| label).collect()
+    let has_data = |folder: &VolumeFolder| {
+        !folder.directories().is_ok_and(|all| all.is_empty())
+            || !folder.docker_volumes().is_ok_and(|all| all.is_empty())
+    };
+    let all = paths::directories(&work_dir.join(work_dir::IMAGE_VOLUMES)).map(VolumeFolder);
+    let owners = all.filter(has_data).filter_map(|folder| parse_owner(&folder.owner().ok()??));
+    owners.filter_map(|(_, label)| Some(label.rsplit(' ').next()?.to_owned())).collect()
 }
 
 impl ImageVolumes {
@@ -132,7 +140,8 @@ impl ImageVolumes {
         }
     }
 
-    /// Makes a folder last, lets it expire again, or discards it. Blocks if that is a change.
+    /// Makes a folder last, lets it expire again, or discards it. Blocks if that is a change. A label that ends
+    /// with a space stands for all of the framework's labels that begin with it.
     ///
     /// # Errors
     /// Those of the operating system.
@@ -143,6 +152,18 @@ impl ImageVolumes {
         framework: &FrameworkId,
         order: &KeepVolumes,
     ) -> io::Result<()> {
+        if order.label.ends_with(' ') {
+            let owners =
+                Vec::from_iter(lock(&self.folders).owned.keys().filter_map(|it| parse_owner(it)));
+            let meant = owners.into_iter().filter(|(own, label)| {
+                own == framework.as_str()
+                    && label.starts_with(&order.label)
+                    && !label.ends_with(' ')
+            });
+            return meant
+                .map(|(_, label)| KeepVolumes { label, ..order.clone() })
+                .try_for_each(|order| self.obey(work_dir, agent, framework, &order));
+        }
         let (owner, mut folders) = (owner(framework, &order.label), lock(&self.folders));
         match (folders.owned.get(&owner).cloned(), order.keep) {
             (None, true) => {

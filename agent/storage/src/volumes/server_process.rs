@@ -50,8 +50,9 @@ impl ServerProcess {
     /// Whether its data directory had a database before `time`.
     pub(super) fn has_files_from_before(&self, time: SystemTime) -> bool {
         let is_old = |file: &Path| {
-            let made = file.metadata().and_then(|it| it.created().or_else(|_| it.modified()));
-            made.is_ok_and(|made| made < time)
+            // A copy may have kept the time of its original.
+            let times = file.metadata().into_iter().flat_map(|it| [it.created(), it.modified()]);
+            times.flatten().any(|made| made < time)
         };
         self.held().is_some_and(|held| match open_file_of(self.database) {
             Some(_) => is_old(&held),

@@ -4,19 +4,21 @@ use std::path::{Path, PathBuf};
 
 use meros_agent_containers::containerizer::LaunchSpec;
 use meros_proto::ids::ContainerId;
-use meros_volumes::{expected_database, lacks_locks, named_data_directory, server_of};
+use meros_volumes::{POSTGRESQL, expected_database, lacks_locks, named_data_directory, server_of};
 
 use super::databases::{Database, find_database};
 use super::server_process::ServerProcess;
 use super::writers::{command_of, is_stateless, repository_of};
 
-/// A container that is about to get a folder writable, at the data directory of a database.
+/// A container that is about to get a folder writable.
 #[derive(Debug, Clone)]
 pub struct Newcomer {
     container: ContainerId,
     database: &'static str,
     /// Its image has the name of that database's server. An image of another name may have the server too.
     is_server: bool,
+    /// Otherwise the container counts as a possible server only if `source` itself is PostgreSQL's data directory.
+    is_expected: bool,
     source: PathBuf,
     /// Its data directory within `source`, or `source` itself if it names none.
     folder: PathBuf,
@@ -25,17 +27,19 @@ pub struct Newcomer {
 }
 
 impl Newcomer {
-    /// `None` unless the container may keep a database in the folder `source`, which it has at `path`.
+    /// `None` if the container can be no server of a database in the folder `source`, which it has at `path`.
     pub fn of(spec: &LaunchSpec, source: &Path, path: &str) -> Option<Self> {
         let (image, command) = (repository_of(spec), command_of(spec));
-        let expected = expected_database(&image, path, &spec.env, &command)?;
-        let named = named_data_directory(&image, &spec.env, &command);
+        let expected = expected_database(&image, path, &spec.env, &command);
+        let named =
+            named_data_directory(&image, &spec.env, &command).filter(|_| expected.is_some());
         let within = named.map_or(Ok(Path::new("")), |named| Path::new(named).strip_prefix(path));
-        let server = server_of(&image);
+        let server = server_of(&image).filter(|_| expected.is_some());
         let newcomer = Self {
             container: spec.container.clone(),
-            database: server.or_else(|| lacks_locks(expected).then_some(expected))?,
+            database: server.or(expected.filter(|name| lacks_locks(name))).unwrap_or(POSTGRESQL),
             is_server: server.is_some(),
+            is_expected: expected.is_some(),
             source: source.to_owned(),
             folder: source.join(within.ok()?),
             is_at_usual_path: expected_database(&image, path, &[], &[]).is_some(),
@@ -72,6 +76,9 @@ impl Newcomer {
     /// # Errors
     /// A server of the same kind works there.
     pub fn check_servers(&self) -> Result<(), String> {
+        if !self.is_expected && Database::in_directory(self.folder.clone()).is_none() {
+            return Ok(());
+        }
         let found = find_database(&self.folder).map(|found| found.directory);
         let mut others = ServerProcess::all_of(self.database)
             .filter(|server| !server.is_in_pod_of(&self.container));
@@ -98,7 +105,15 @@ mod tests {
 
     fn newcomer(database: &'static str, source: PathBuf, folder: PathBuf) -> Newcomer {
         let container = ContainerId::parse("new").unwrap();
-        Newcomer { container, database, is_server: true, source, folder, is_at_usual_path: true }
+        Newcomer {
+            container,
+            database,
+            is_server: true,
+            is_expected: true,
+            source,
+            folder,
+            is_at_usual_path: true,
+        }
     }
 
     #[test]
@@ -137,6 +152,11 @@ mod tests {
         let refusal = check("PostgreSQL", "link").unwrap_err();
         assert!(refusal.contains(&format!("postgres (process {})", server.pid())), "{refusal}");
         assert_eq!((check("PostgreSQL", "other"), check("Redis", "db")), (Ok(()), Ok(())));
+        let at_any_path = |folder| {
+            Newcomer { is_expected: false, ..newcomer("PostgreSQL", at(folder), at(folder)) }
+                .check_servers()
+        };
+        assert!(at_any_path("db/18/docker").is_err() && at_any_path("db").is_ok());
         drop(server);
         assert_eq!(check("PostgreSQL", "link"), Ok(()));
     }

@@ -46,7 +46,7 @@ impl Volumes {
         Ok(())
     }
 
-    async fn directory_in_daemon(&self, name: &str) -> Result<PathBuf, String> {
+    pub(super) async fn directory_in_daemon(&self, name: &str) -> Result<PathBuf, String> {
         let daemon = self.drivers.runtimes.get(RuntimeKind::Docker).and_then(|it| it.volumes());
         match daemon.ok_or("this agent doesn't use Docker")?.find_volume(name).await? {
             Some(DaemonVolume::Directory(directory)) => Ok(directory),

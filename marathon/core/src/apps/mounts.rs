@@ -130,7 +130,22 @@ impl RunSpec {
         self.mount_points().any(|point| Path::new(path).starts_with(point))
     }
 
-    /// The same, also by an option of `docker run`, such as that for a tmpfs.
+    /// Whether a `VOLUME` that its task has at `path` is covered by a mount, or only hides a part of one, as
+    /// `/app/node_modules` does. Docker also gives an image its `VOLUME`s within a mount, and their files aren't in that.
+    pub(crate) fn needs_no_files_at(&self, path: &str) -> bool {
+        let is_named_by = |Parameter { key, value }: &Parameter| match key.as_str() {
+            "volume" => {
+                Volume::parse(value).is_ok_and(|it| Path::new(it.target) == Path::new(path))
+            }
+            "mount" => Mount::parse(value).is_ok_and(|it| Path::new(&it.target) == Path::new(path)),
+            _ => false,
+        };
+        let mut parameters = self.docker().into_iter().flat_map(|docker| &docker.parameters);
+        self.mount_points().any(|point| Path::new(point) == Path::new(path))
+            || (self.mounts_over(path) && parameters.any(is_named_by))
+    }
+
+    /// Whether `path` is below a mount, also one by an option of `docker run`, such as that for a tmpfs.
     pub(crate) fn hides(&self, path: &str) -> bool {
         self.mounts_over(path)
             || self.option_mounts().any(|it| Path::new(path).starts_with(it.target))

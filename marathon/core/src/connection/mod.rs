@@ -117,6 +117,7 @@ impl Marathon {
         }
         self.forget_reports();
         ask_for_tasks(self.instances.all().filter_map(|it| it.task.as_ref()), out);
+        self.strays.reconcile(out);
         out.effect(Effect::Call(Call::Reconcile { tasks: Vec::new() }));
     }
 

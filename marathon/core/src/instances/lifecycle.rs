@@ -67,7 +67,9 @@ impl Marathon {
             // Its instance has another task by now, or nobody can reach it.
             _ => {}
         }
-        if let Some(id) = id.filter(|_| condition.is_terminal()) {
+        if let Some(id) =
+            id.filter(|_| condition.is_terminal() || condition == Condition::Unreachable)
+        {
             strays::forget(self, id.app(), &update.task);
         }
         self.unpin_volumes(&update);

@@ -1,8 +1,11 @@
 //! Live tasks that belong to no instance.
 //!
-//! They are killed at once, except while the cluster is paused after a restore. Then such a task may be from a change
-//! after the backup, and the stored definition may be too old for its data. So it is *spared*, and its app starts no
-//! task, until a user changes that app or ends the pause.
+//! They are killed at once, unless they may be newer than a backup from which the masters were restored. The stored
+//! definition may then be too old for the app's data. So such a task is *spared*, and its app starts no other, until
+//! a user changes or restarts that app.
+//!
+//! Any stray is spared while the cluster is paused after a restore. One of an instance with state is also spared after
+//! that, if its number is higher than the stored one, which only a restore can cause. Nothing of this is stored.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +29,8 @@ struct Spared {
     /// That of the app when its first task was spared. `None`: the backup lacks the app.
     version: Option<Version>,
     tasks: BTreeMap<TaskId, Option<AgentId>>,
+    /// The app starts no task until they have ended.
+    are_killed: bool,
 }
 
 impl Marathon {
@@ -43,53 +48,83 @@ impl Strays {
 
     /// The same with the reason, for users.
     pub(crate) fn why_held(&self, app: &PathId) -> Option<String> {
-        let task = self.spared.get(app)?.tasks.keys().next()?;
+        let task = self.spared.get(app).filter(|spared| !spared.are_killed)?.tasks.keys().next()?;
         Some(format!(
             "its task {task} runs, but is newer than the backup from which the masters were restored. Deploy the \
-             app's current definition, or let `meros master resume` replace that task by the restored one"
+             app's current definition, or replace that task by the restored one with `meros app restart {app}`"
         ))
+    }
+
+    /// The master reports no end of a task that it has forgotten, unless it is asked.
+    pub(crate) fn reconcile(&self, out: &mut Out) {
+        let tasks = Vec::from_iter(self.spared.values().flat_map(|spared| spared.tasks.clone()));
+        if !tasks.is_empty() {
+            out.effect(Effect::Call(Call::Reconcile { tasks }));
+        }
     }
 }
 
 /// Kills or spares a live task. A kill is sent once: the task turns up again if that is missed.
 pub(super) fn found(marathon: &mut Marathon, update: &TaskUpdate, out: &mut Out) {
     let (task, agent) = (update.task.clone(), update.agent.clone());
-    match InstanceId::of_task(task.as_str()).filter(|_| is_paused(marathon)) {
-        Some(instance) => {
-            let version = version_of(marathon, instance.app());
-            let spared = marathon.strays.spared.entry(instance.app().clone());
-            spared.or_insert(Spared { version, tasks: BTreeMap::new() }).tasks.insert(task, agent);
+    let is_spared = |_: &InstanceId| is_paused(marathon) || has_newer_state(marathon, &task);
+    if let Some(instance) = InstanceId::of_task(task.as_str()).filter(is_spared) {
+        let version = version_of(marathon, instance.app());
+        let new = Spared { version, tasks: BTreeMap::new(), are_killed: false };
+        let spared = marathon.strays.spared.entry(instance.app().clone()).or_insert(new);
+        spared.tasks.insert(task.clone(), agent.clone());
+        if !spared.are_killed {
+            return;
         }
-        None if marathon.connection.is_up() => {
-            out.effect(Effect::Call(Call::Kill { task, agent, grace: None }));
-        }
-        None => {}
+    }
+    if marathon.connection.is_up() {
+        out.effect(Effect::Call(Call::Kill { task, agent, grace: None }));
     }
 }
 
-/// A task of `app` has ended.
+/// A task of `app` has ended, or can't be reached.
 pub(super) fn forget(marathon: &mut Marathon, app: &PathId, task: &TaskId) {
     if let Some(spared) = marathon.strays.spared.get_mut(app) {
         spared.tasks.remove(task);
     }
 }
 
-/// Kills the tasks that are no longer spared, and lets their apps go on.
+/// Kills the tasks that are no longer spared, and lets their apps go on once they have ended.
 pub(crate) fn review(marathon: &mut Marathon, out: &mut Out) {
     if marathon.strays.spared.is_empty() || !marathon.connection.is_up() {
         return;
     }
-    let is_paused = is_paused(marathon);
-    for (app, spared) in std::mem::take(&mut marathon.strays.spared) {
-        if is_paused && !spared.tasks.is_empty() && spared.version == version_of(marathon, &app) {
-            marathon.strays.spared.insert(app, spared);
+    for (app, mut spared) in std::mem::take(&mut marathon.strays.spared) {
+        if spared.tasks.is_empty() {
+            marathon.request_offers(&app);
             continue;
         }
-        for (task, agent) in spared.tasks {
-            out.effect(Effect::Call(Call::Kill { task, agent, grace: None }));
+        let stays = spared.version == version_of(marathon, &app)
+            && (is_paused(marathon)
+                || spared.tasks.keys().any(|task| has_newer_state(marathon, task)));
+        if !stays && !std::mem::replace(&mut spared.are_killed, true) {
+            for (task, agent) in spared.tasks.clone() {
+                discard_files(marathon, &task, agent.as_ref());
+                out.effect(Effect::Call(Call::Kill { task, agent, grace: None }));
+            }
         }
-        marathon.request_offers(&app);
+        marathon.strays.spared.insert(app, spared);
     }
+}
+
+/// No other instance gets the files of one that the backup lacks, so they go to the trash.
+fn discard_files(marathon: &mut Marathon, task: &TaskId, agent: Option<&AgentId>) {
+    let unknown =
+        InstanceId::of_task(task.as_str()).filter(|id| marathon.instances.get(id).is_none());
+    if let Some((instance, agent)) = unknown.zip(agent) {
+        marathon.keep_orders.discard_unknown(&instance, agent);
+    }
+}
+
+fn has_newer_state(marathon: &Marathon, task: &TaskId) -> bool {
+    let instance = InstanceId::of_task(task.as_str()).and_then(|id| marathon.instances.get(&id));
+    let number = task.as_str().rsplit('.').next().and_then(|number| number.parse::<u32>().ok());
+    instance.is_some_and(|instance| instance.has_state() && number > Some(instance.incarnation))
 }
 
 fn is_paused(marathon: &Marathon) -> bool {

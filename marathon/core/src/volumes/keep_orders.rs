@@ -9,7 +9,7 @@ use meros_proto::extension::KeepVolumes;
 use meros_proto::ids::AgentId;
 use meros_service_core::{AgentFeed, AgentState};
 
-use crate::instances::Instance;
+use crate::instances::{Instance, InstanceId};
 use crate::output::{Call, Effect};
 use crate::state::Out;
 
@@ -31,6 +31,15 @@ impl KeepOrders {
     /// Sends the files of a tied instance that is gone to the trash.
     pub(crate) fn discard(&mut self, instance: &Instance) {
         self.add(instance, &KeepVolumes { discard: true, ..KeepVolumes::default() });
+    }
+
+    /// The same for an instance of which only the id is known. An app's top-level group stands for its role.
+    pub(crate) fn discard_unknown(&mut self, instance: &InstanceId, agent: &AgentId) {
+        let label = format!("{} ", instance.uuid());
+        let group = instance.app().as_str().trim_start_matches('/').split_once('/');
+        let role = group.map_or("*", |(top, _)| top).to_owned();
+        let order = KeepVolumes { label: label.clone(), role, keep: false, discard: true };
+        self.0.entry(agent.clone()).or_default().insert(label, order);
     }
 
     /// Has the files of `new` kept. Those of containers that only its `earlier` form had go to the trash.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use meros_objects::kinds::volume::known_paths::is_scratch;
 use meros_proto::ids::AgentId;
-use meros_proto::labels::{IMAGE_VOLUMES, KEEP_FILES, REVISION};
+use meros_proto::labels::{HAS_STATE, IMAGE_VOLUMES, KEEP_FILES, REVISION};
 use meros_proto::time::Now;
 use meros_proto::v1;
 
@@ -78,6 +78,9 @@ impl Instance {
         let labels = &mut task.labels.get_or_insert_default().labels;
         let label = |key: &str, value| v1::Label { key: Some(key.to_owned()), value: Some(value) };
         labels.push(label(IMAGE_VOLUMES, value));
+        if self.has_state() && self.has_image_data(&self.spec) {
+            labels.push(label(HAS_STATE, "true".to_owned()));
+        }
         // Its state outlasts an update, but its other files must not.
         if self.spec.keeps_files() || self.spec.keeps_files_in_place() {
             labels.push(label(REVISION, self.spec.revision().to_string()));
@@ -121,7 +124,13 @@ impl Instance {
         let first = earlier.as_ref().map_or(self.incarnation, |home| home.first);
         let named = Vec::from_iter(reported.split(':').filter(|path| path.starts_with('/')));
         let paths = match earlier.map(|home| home.paths) {
-            Some(Some(known)) => Some(joined(known, &named)),
+            Some(Some(mut known)) => {
+                // Unless the agent names it again, such a `VOLUME` has given way to the mount.
+                known.retain(|path| {
+                    !self.spec.mounts_over(path) || self.spec.needs_no_files_at(path)
+                });
+                Some(joined(known, &named))
+            }
             None if reported != "true" => Some(joined(Vec::new(), &named)),
             Some(None) if !named.is_empty() => Some(joined(Vec::new(), &named)),
             None | Some(None) => None,

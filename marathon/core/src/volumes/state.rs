@@ -39,7 +39,7 @@ impl Instance {
     pub(crate) fn has_image_data(&self, spec: &RunSpec) -> bool {
         self.image_home.as_ref().is_some_and(|home| match &home.paths {
             _ if spec.sent_data().next().is_some() => true,
-            Some(paths) => paths.iter().any(|path| !spec.mounts_over(path)),
+            Some(paths) => paths.iter().any(|path| !spec.needs_no_files_at(path)),
             // The agent keeps a folder for every task that asks to keep its files, also without a `VOLUME`.
             None => !spec.keeps_files(),
         })

@@ -23,7 +23,7 @@ fn all_of_a() -> KillTargets {
     KillTargets::App { app: id("/a"), host: None }
 }
 
-fn status(task: &str, state: TaskState) -> Input {
+pub(crate) fn status(task: &str, state: TaskState) -> Input {
     let agent = AgentId::parse("agent-0").unwrap();
     Input::Master(MasterEvent::Status(update(&TaskId::parse(task).unwrap(), state, Some(agent))))
 }

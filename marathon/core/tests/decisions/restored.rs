@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use meros_marathon_core::instances::InstanceId;
+use meros_marathon_core::output::Call;
 use meros_objects::Object;
 use meros_objects::kinds::pause::Pause;
 use meros_proto::ids::TaskId;
@@ -44,9 +46,12 @@ fn live_tasks(world: &World) -> usize {
 fn the_end_of_the_pause_replaces_newer_tasks_by_the_restored_definitions() {
     let (mut world, tasks) = restored();
     let queue = world.blockers("/db")[0].to_string();
-    assert!(queue.contains("meros master resume"), "{queue}");
+    assert!(queue.contains("meros app restart /db"), "{queue}");
     world.objects.remove_key(Pause::key());
     world.run_for(MINUTE);
+    let prefix = format!("{} ", InstanceId::of_task(tasks[1].as_str()).unwrap().uuid());
+    let is_discarded = |call: &Call| matches!(call, Call::KeepVolumes { order, .. } if order.discard && order.label == prefix);
+    assert!(world.calls.iter().any(is_discarded), "the files of /late go to the trash");
     assert_eq!(world.take_kills(), tasks);
     assert_eq!((world.running("/db").len(), live_tasks(&world)), (1, 1));
 }

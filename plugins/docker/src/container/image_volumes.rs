@@ -9,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 use meros_images::{KEPT_VOLUMES_MAX, VolumeFolder};
 use meros_plugin_api::container_runtime::ContainerLaunch;
+use meros_volumes::{Writer, expected_database, named_data_directory};
 
 use super::Container;
 use super::new_volumes::blocking;
@@ -25,13 +26,27 @@ impl Container {
         let Some(folder) = launch.image_volumes.clone().map(VolumeFolder) else { return Ok(()) };
         let (daemon, image) =
             (&self.context.daemon, request.body.image.as_deref().unwrap_or_default());
+        let repository = Writer::repository_of(image);
         let image = daemon.until_answered(|| daemon.image_config(image)).await?;
         let (paths, id) =
             (anonymous(&request.body, &image.volumes.unwrap_or_default()), self.id.clone());
         if paths.is_empty() {
             return Ok(());
         }
+        let beside_volume =
+            paths.iter().find(|path| is_database_within_volume(launch, &repository, path));
+        let beside_volume = beside_volume.cloned();
         let record = move || {
+            // An instance that has its files there already goes on with them.
+            if let Some(path) = beside_volume
+                && folder.files_for(&path, Path::new(""))?.is_none()
+            {
+                return Err(io::Error::other(format!(
+                    "Docker would keep the database in the image's VOLUME {0}, and not in the volume that is \
+                     mounted above it. Mount the volume at {0}",
+                    path.display()
+                )));
+            }
             let mount = |path: &PathBuf| {
                 folder.add_path(path)?;
                 Ok(Mount {
@@ -44,7 +59,7 @@ impl Container {
             folder.take(&id)?;
             paths.iter().take(KEPT_VOLUMES_MAX).map(mount).collect::<io::Result<Vec<_>>>()
         };
-        let failed = |why| Refusal::new(500, format!("record the volumes of its image: {why}"));
+        let failed = |why| Refusal::new(500, format!("keep the volumes of its image: {why}"));
         let mounts = blocking(record).await.map_err(failed)?;
         request
             .body
@@ -55,6 +70,17 @@ impl Container {
             .extend(mounts);
         Ok(())
     }
+}
+
+/// Backups and moves of that volume would lack the database.
+fn is_database_within_volume(launch: &ContainerLaunch, repository: &str, path: &Path) -> bool {
+    let mut writable = launch.volumes.iter().filter(|volume| !volume.read_only);
+    expected_database(repository, &path.to_string_lossy(), &[], &[]).is_some()
+        && named_data_directory(repository, &launch.env, &[])
+            .is_none_or(|it| Path::new(it).starts_with(path))
+        && writable.any(|volume| {
+            volume.container_path.is_absolute() && path.starts_with(&volume.container_path)
+        })
 }
 
 /// The paths at which the daemon would make a plain volume without a name.

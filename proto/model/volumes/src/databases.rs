@@ -3,6 +3,11 @@
 
 use std::path::Path;
 
+/// A second server damages its files within moments.
+pub const POSTGRESQL: &str = "PostgreSQL";
+/// Its server starts empty if it is told to keep a log, and has only a snapshot.
+pub const REDIS: &str = "Redis";
+
 /// How one database is recognized.
 struct Signs {
     name: &'static str,
@@ -38,7 +43,7 @@ impl Signs {
 /// MariaDB comes before MySQL, whose files it has too.
 const ALL: [Signs; 6] = [
     Signs {
-        name: "PostgreSQL",
+        name: POSTGRESQL,
         files: &["PG_VERSION"],
         directories: &["/var/lib/postgresql", "/var/lib/postgresql/data", "/bitnami/postgresql"],
         images: &[],
@@ -78,7 +83,7 @@ const ALL: [Signs; 6] = [
         locks_files: true,
     },
     Signs {
-        name: "Redis",
+        name: REDIS,
         files: &["dump.rdb", "appendonly.aof", "appendonlydir"],
         directories: &["/var/lib/redis", "/bitnami/redis/data"],
         images: &[("redis", "/data"), ("valkey", "/data")],
@@ -144,6 +149,18 @@ pub fn named_data_directory<'a>(
     let is_known = |name: &str| possible.clone().any(|signs| signs.variable == Some(name));
     let of_variable = variables.iter().find(|(name, _)| is_known(name)).map(|it| it.1.as_str());
     of_command.into_iter().chain(of_variable).find(|directory| directory.starts_with('/'))
+}
+
+/// Whether a command line makes Redis load its append-only log under the usual name, and not its snapshot.
+pub fn turns_on_redis_log(command: &[&str]) -> bool {
+    let words = Vec::from_iter(
+        command
+            .iter()
+            .flat_map(|part| part.split([' ', '\t', '\n', '"', '\'', ';']))
+            .filter(|word| !word.is_empty()),
+    );
+    words.windows(2).any(|pair| pair == ["--appendonly", "yes"])
+        && !words.iter().any(|word| ["--appenddirname", "--appendfilename"].contains(word))
 }
 
 /// The database that a container will keep in the volume at `path`, which may still be empty.

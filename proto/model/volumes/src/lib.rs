@@ -20,8 +20,8 @@ mod writers;
 
 pub use copies::{Conflict, DiskCopy, Found, History};
 pub use databases::{
-    database_with_files, expected_database, is_same_server, is_server, lacks_locks,
-    named_data_directory, open_file_of, server_of,
+    POSTGRESQL, REDIS, database_with_files, expected_database, is_same_server, is_server,
+    lacks_locks, named_data_directory, open_file_of, server_of, turns_on_redis_log,
 };
 pub use identity::accept_command;
 pub use ledger::{

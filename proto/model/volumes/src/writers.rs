@@ -129,13 +129,16 @@ impl Writer {
     }
 
     /// Whether `candidate` may be a second server beside this one. An image of any name may have a server, so it counts
-    /// if it has the volume at the data directory of a database without locks.
+    /// if it has the volume at the data directory of a database without locks, or anywhere if the volume is only for
+    /// PostgreSQL.
     ///
     /// The reverse holds only between hosts. On one host the agent sees whether a server runs, so that a helper with a
     /// writable mount keeps no database from starting.
     fn excludes(&self, candidate: &Self) -> bool {
         let is_server_for = |server: &Self, other: &Self| {
-            let database = other.expects.as_deref().filter(|name| crate::lacks_locks(name));
+            let usual = crate::expected_database(&server.image, &server.path, &[], &[]);
+            let expected = other.expects.as_deref().filter(|name| crate::lacks_locks(name));
+            let database = usual.filter(|name| *name == crate::POSTGRESQL).or(expected);
             database.is_some() && crate::server_of(&server.image) == database
         };
         let is_distant =
@@ -358,6 +361,8 @@ mod tests {
             assert_eq!(writing.conflict(&first, &second).is_some(), is_refused, "{second:?}");
             let elsewhere = Writer { expects: None, ..second };
             assert!(disk == "b" || writing.conflict(&first, &elsewhere).is_none());
+            let dedicated = Writer { path: "/var/lib/postgresql".to_owned(), ..first };
+            assert!(running != "postgres" || writing.conflict(&dedicated, &elsewhere).is_some());
         }
     }
 

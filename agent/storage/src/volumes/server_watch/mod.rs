@@ -1,4 +1,4 @@
-//! Sees which database the server of a starting task opens, if one of the task's mounts already has one. Blocks.
+//! Sees which database the server of a starting task opens, if a mount or a kept `VOLUME` already has one. Blocks.
 //!
 //! A definition doesn't always say where a server will look: an image, a script or a file of settings may decide that.
 //! So the task is ended if its server takes clients with a new database, while the one in its mount lies unused. It is
@@ -8,39 +8,20 @@
 //! [`marker`], which stays until a server opens it.
 
 mod marker;
+mod plan;
 #[cfg(test)]
 mod tests;
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use meros_agent_containers::additions::Mount;
-use meros_agent_containers::containerizer::LaunchSpec;
-use meros_agent_core::messages::writable_host_path;
 use meros_images::owner;
 use meros_launcher::tree;
-use meros_volumes::expected_database;
 
+use self::plan::Folder;
+pub use self::plan::Plan;
 use super::databases::{Database, directories_of};
 use super::server_process::ServerProcess;
-use super::state::Volumes;
-use super::writers::{command_of, is_stateless, repository_of};
-
-/// The writable mounts of a container, before anybody has looked into them.
-#[derive(Debug)]
-pub struct Plan {
-    folders: Vec<Folder>,
-}
-
-#[derive(Debug)]
-struct Folder {
-    source: PathBuf,
-    /// Where the container has it.
-    path: String,
-    /// The container is expected to keep a database there.
-    is_for_database: bool,
-    allows_other_servers: bool,
-}
 
 /// What the mounts had before the container started.
 #[derive(Debug)]
@@ -71,56 +52,6 @@ pub enum Finding {
     Fine,
     /// The task has to end, for this reason.
     Fault(String),
-}
-
-impl Volumes {
-    /// `None` if the container has no writable mount, or no state. `mounts` are its volumes of the cluster.
-    pub fn plan_watch(&self, spec: &LaunchSpec, mounts: &[Mount]) -> Option<Plan> {
-        let (image, command) = (repository_of(spec), command_of(spec));
-        let folder = |source: &Path, path: &str, allows_other_servers| Folder {
-            source: source.to_owned(),
-            path: path.to_owned(),
-            is_for_database: expected_database(&image, path, &spec.env, &command).is_some(),
-            allows_other_servers,
-        };
-        let of_host = spec.info.iter().flat_map(|info| &info.volumes).filter_map(|volume| {
-            Some(folder(Path::new(writable_host_path(volume)?), volume.container_path(), false))
-        });
-        let of_cluster = mounts.iter().filter(|mount| !mount.read_only).map(|mount| {
-            let allows_others = self.writers.allows_other_servers(&mount.volume);
-            folder(&mount.source, &mount.container_path, allows_others)
-        });
-        let folders = Vec::from_iter(of_host.chain(of_cluster));
-        (!folders.is_empty() && !is_stateless(spec)).then_some(Plan { folders })
-    }
-}
-
-impl Plan {
-    /// `None` if no mount has a database.
-    pub fn begin(self) -> Option<ServerWatch> {
-        let (mut directories, mut databases) = (Vec::new(), Vec::new());
-        let searched = owner::act(|| {
-            for (index, folder) in self.folders.iter().enumerate() {
-                let all = Vec::from_iter(directories_of(&folder.source));
-                let found = all.iter().cloned().filter_map(Database::in_directory);
-                databases.extend(found.map(|database| Existing {
-                    folder: index,
-                    modified: modified(&database.directory),
-                    is_marked: marker::exists(&database.directory),
-                    database,
-                }));
-                directories.extend(all.into_iter().skip(1));
-            }
-            Ok(())
-        });
-        let (folders, began) = (self.folders, SystemTime::now());
-        (searched.is_ok() && !databases.is_empty()).then_some(ServerWatch {
-            folders,
-            began,
-            directories,
-            databases,
-        })
-    }
 }
 
 impl ServerWatch {
@@ -210,10 +141,16 @@ impl ServerWatch {
     /// Returns the reason for the task's end.
     fn mark(&self, missed: &Existing) -> String {
         marker::create(&self.folders[missed.folder].source, &missed.database.directory);
+        let way_on = match self.folders[missed.folder].is_of_image {
+            true => "To give the old database up, run `meros task kill --wipe`".to_owned(),
+            false => format!(
+                "To go on with a new database, delete the file {} there, or give the app another volume or folder",
+                marker::NAME
+            ),
+        };
         format!(
             "its server ({}) has started without the database in {}, which is unchanged. Make the server use \
-             that directory, or go back to the image and settings that did. For a new database, give the app \
-             another volume or folder, or move the old files out of it",
+             that directory, or go back to the image and settings that did. {way_on}",
             missed.database.name,
             self.path_of(missed).display()
         )

@@ -21,15 +21,20 @@ impl Host {
     }
 
     /// Only `data` is at the path of a data directory.
-    fn watch(&self, allows_other_servers: bool) -> ServerWatch {
+    fn plan(&self, allows_other_servers: bool) -> Plan {
         let folders = ["data", "other"].map(|name| Folder {
             source: self.0.path().join(name),
             path: format!("/{name}"),
             is_for_database: name == "data",
             allows_other_servers,
+            is_of_image: false,
         });
+        Plan { folders: folders.into(), turns_on_redis_log: false }
+    }
+
+    fn watch(&self, allows_other_servers: bool) -> ServerWatch {
         // The clock of files is a few milliseconds behind.
-        let watch = Plan { folders: folders.into() }.begin().unwrap();
+        let watch = self.plan(allows_other_servers).begin().unwrap().unwrap();
         std::thread::sleep(Duration::from_millis(20));
         watch
     }
@@ -60,9 +65,10 @@ fn a_server_must_open_the_database_of_its_mount_unless_the_user_has_made_room_fo
         // The user has made the folder, or has had a database there before.
         ("other/a", "mkdir other/b", "", "other/b", None),
         ("data/old", "touch image/PG_VERSION", "", "image", None),
-        // A backup, and two upgrades.
+        // A backup, and three upgrades.
         ("other/base", "", "", "data", None),
         ("data/18/docker", "", "touch data/18/docker/postmaster.pid", "data/19/docker", None),
+        ("data/18/docker", "", "cp -a data/18 data/19", "data/19/docker", None),
         ("data", "", "mkdir data/old; mv data/PG_VERSION data/old", "data/new", None),
     ] {
         let host = Host::with(&format!("({})\n{before}", postgres_in(old)));
@@ -127,4 +133,25 @@ fn of_two_servers_in_one_directory_the_later_one_ends() {
         "{why}"
     );
     assert_eq!(host.start("redis-server", "mkdir data/b; cd data/b"), Finding::Fine);
+}
+
+#[test]
+fn redis_does_not_begin_a_log_beside_its_only_snapshot() {
+    let commands = [
+        &["redis-server", "--appendonly", "yes"][..],
+        &["exec redis-server --appendonly 'yes'"],
+        &["--appendonly", "no"],
+    ];
+    for (files, expected) in [
+        ("data/dump.rdb", [true, true, false]),
+        ("data/dump.rdb data/appendonlydir", [false; 3]),
+        ("other/dump.rdb", [false; 3]),
+    ] {
+        let host = Host::with(&format!("touch {files}"));
+        let is_refused = |command| {
+            let turns_on_redis_log = meros_volumes::turns_on_redis_log(command);
+            Plan { turns_on_redis_log, ..host.plan(false) }.begin().is_err()
+        };
+        assert_eq!(commands.map(is_refused), expected, "{files}");
+    }
 }

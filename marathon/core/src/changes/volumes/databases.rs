@@ -25,10 +25,16 @@ pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeE
             return left.or_else(|| Some(Violation::new("/", beside_mount(new)?)));
         };
         let is_rollback = draft.is_restore || draft.restores_group;
+        // The version before a failed update has its files. After a restore, `old` may not be what runs.
+        if (is_rollback && marathon.reconciler.of(&new.id).is_unfinished())
+            || marathon.strays.holds(&new.id)
+        {
+            return None;
+        }
         let why = (is_rollback.then(|| left_by_rollback(marathon, old, new)).flatten())
             .or_else(|| missed(marathon, old, new))
-            .or_else(|| missed_by_image(marathon, old, new))
-            .or_else(|| replaced_mount(marathon, old, new, is_rollback))
+            .or_else(|| missed_by_image(marathon, old, new).filter(|_| !is_rollback))
+            .or_else(|| replaced_mount(marathon, old, new))
             .or_else(|| beside_mount(new).filter(|_| beside_mount(old).is_none()));
         Some(Violation::new("/", why?))
     });
@@ -82,14 +88,8 @@ fn beside_mount(spec: &RunSpec) -> Option<String> {
 }
 
 /// A host path, or a volume without data in place of one, would take the place of a database.
-fn replaced_mount(
-    marathon: &Marathon,
-    old: &RunSpec,
-    new: &RunSpec,
-    is_rollback: bool,
-) -> Option<String> {
-    let is_failed = is_rollback && marathon.reconciler.of(&new.id).is_unfinished();
-    if is_failed || is_suspended(old, new) || !old.config_differs(new) {
+fn replaced_mount(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
+    if is_suspended(old, new) || !old.config_differs(new) {
         return None;
     }
     let (before, after, directory) = (old.stores(), new.stores(), directory_of(marathon, old)?);
@@ -128,11 +128,8 @@ fn replaced_mount(
     })
 }
 
-/// The version of a failed update has its files.
+/// The earlier version lacks the volume that has the database now.
 fn left_by_rollback(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
-    if marathon.reconciler.of(&new.id).is_unfinished() {
-        return None;
-    }
     let lost = marathon.lost_mounts(old, new).into_iter().find_map(|start| match start {
         EmptyStart::LeftDatabase { volume, .. } => Some(volume),
         _ => None,

@@ -16,7 +16,8 @@ pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeE
     let put = draft.put.iter().filter_map(|(id, _)| draft.root.apps.get(id));
     for new in put.filter(|new| draft.undoes.is_none() && state::has_any(marathon, &new.id)) {
         let is_changed = marathon.root.apps.get(&new.id).is_none_or(|old| old.config_differs(new));
-        if !is_changed || new.is_stateless() {
+        // After a restore, the stored definition may not be the one that runs.
+        if !is_changed || new.is_stateless() || marathon.strays.holds(&new.id) {
             continue;
         }
         let mut staying = marathon.instances.of(&new.id).filter(|instance| {

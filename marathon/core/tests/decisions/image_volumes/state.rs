@@ -620,6 +620,40 @@ fn a_change_that_replaces_a_sent_file_says_so() {
 }
 
 #[test]
+fn a_volume_of_the_image_within_a_named_one_is_state_if_the_agent_reports_it() {
+    let spec = with_image("/with-volume-postgres", "postgres:17", 1);
+    let mut case = Case::new(with_volume(spec, "/var/lib/postgresql", Vec::new()));
+    let places = case.places();
+    case.apply(RootChange::RestartApp(id(&case.name)));
+    case.update(changed(case.spec.clone(), 1));
+    assert_eq!((case.places(), case.kept()), (places.clone(), places));
+}
+
+#[test]
+fn a_newer_task_with_state_outlasts_a_restore_until_its_app_is_changed() {
+    let on = |path| with_host_path(with_image("/with-path", "postgres", 1), path, POSTGRES_DATA);
+    let mut case = Case::new(on("/srv/old"));
+    let (backup, older) = (case.world.store.clone(), task_of(&case.world.only(&case.name)));
+    case.apply(scale(&case.name, 0));
+    case.apply(put(RunSpec { instances: 0, ..on("/srv/new") }));
+    case.apply(scale(&case.name, 1));
+    let (newer, launched) =
+        (task_of(&case.world.only(&case.name)), case.world.master.launched.len());
+    case.world.store = backup;
+    case.world.take_kills();
+    case.world.restart();
+    case.world.list_agents(&[Active; 3]);
+    case.world.run_for(Duration::from_secs(1));
+    // The real master says this of a task that a connected agent doesn't have.
+    case.world.batch(vec![crate::kills::status(older.as_str(), TaskState::TaskGone)]);
+    case.world.run_for(30 * MINUTE);
+    assert_eq!((case.world.take_kills(), case.world.master.launched.len()), (Vec::new(), launched));
+    case.apply(put(on("/srv/new")));
+    assert!(case.world.take_kills().contains(&newer));
+    assert_eq!(case.world.only(&case.name).spec.container, on("/srv/new").container);
+}
+
+#[test]
 fn no_new_mount_hides_plain_files() {
     let spec = with_image("/with-volume-notes", "notes", 1);
     let mut case = Case::new(spec.clone());
