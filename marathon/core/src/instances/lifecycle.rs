@@ -70,7 +70,7 @@ impl Marathon {
         if let Some(id) =
             id.filter(|_| condition.is_terminal() || condition == Condition::Unreachable)
         {
-            strays::forget(self, id.app(), &update.task);
+            strays::forget(self, &id, &update.task, out);
         }
         self.unpin_volumes(&update);
         self.keep_place(now, &update);

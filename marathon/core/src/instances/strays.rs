@@ -8,10 +8,11 @@
 //! that, if its number is higher than the stored one, which only a restore can cause. Nothing of this is stored.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meros_proto::ids::{AgentId, TaskId};
 
-use super::{InstanceId, TaskUpdate};
+use super::{Instance, InstanceId, TaskUpdate};
 use crate::output::{Call, Effect};
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
@@ -82,10 +83,16 @@ pub(super) fn found(marathon: &mut Marathon, update: &TaskUpdate, out: &mut Out)
     }
 }
 
-/// A task of `app` has ended, or can't be reached.
-pub(super) fn forget(marathon: &mut Marathon, app: &PathId, task: &TaskId) {
-    if let Some(spared) = marathon.strays.spared.get_mut(app) {
-        spared.tasks.remove(task);
+/// A task of the instance `id` has ended, or can't be reached. If it was spared, the next one gets a higher number.
+pub(super) fn forget(marathon: &mut Marathon, id: &InstanceId, task: &TaskId, out: &mut Out) {
+    let spared = marathon.strays.spared.get_mut(id.app());
+    if spared.and_then(|spared| spared.tasks.remove(task)).is_some()
+        && let Some(instance) = marathon.instances.get(id).filter(|it| it.task.is_none())
+        && let Some(incarnation) = number_of(task).filter(|number| *number > instance.incarnation)
+    {
+        let mut later = Instance { incarnation, ..Instance::clone(instance) };
+        later.image_home.iter_mut().for_each(|home| home.last = incarnation);
+        marathon.save(Arc::new(later), out);
     }
 }
 
@@ -123,8 +130,13 @@ fn discard_files(marathon: &mut Marathon, task: &TaskId, agent: Option<&AgentId>
 
 fn has_newer_state(marathon: &Marathon, task: &TaskId) -> bool {
     let instance = InstanceId::of_task(task.as_str()).and_then(|id| marathon.instances.get(&id));
-    let number = task.as_str().rsplit('.').next().and_then(|number| number.parse::<u32>().ok());
-    instance.is_some_and(|instance| instance.has_state() && number > Some(instance.incarnation))
+    instance.is_some_and(|instance| {
+        instance.has_state() && number_of(task) > Some(instance.incarnation)
+    })
+}
+
+fn number_of(task: &TaskId) -> Option<u32> {
+    task.as_str().rsplit('.').next()?.parse().ok()
 }
 
 fn is_paused(marathon: &Marathon) -> bool {
