@@ -31,8 +31,8 @@ class Writers(Hosts):
             self.one.start("daemon", "dockerd --data-root /var/lib/meros/.host/docker")
             eventually(self.one, f"docker load --input {IMAGES}/busybox.tar")
         runtimes = "mesos,docker" if self.with_docker else "mesos"
-        flags = f"--agent-flag containerizers={runtimes} --agent-flag docker-registry={IMAGES} --agent-flag userns-remap=200000"
-        self.one.start(SETUP, f"{MEROS} init --foreground {flags}")
+        self.flags = f"--agent-flag containerizers={runtimes} --agent-flag docker-registry={IMAGES} --agent-flag userns-remap=200000"
+        self.one.start(SETUP, f"{MEROS} init --foreground {self.flags}")
         wait_until_ready(self.one)
 
     def member(self, line: str) -> str:
@@ -66,6 +66,8 @@ class Writers(Hosts):
             self.start_two_at_once_on_an_empty_volume()
             self.name_one_folder_twice()
             self.reach_a_servers_folder_by_other_names()
+            self.one.run("mkdir -m 777 /var/lib/late")
+            self.start_postgres_after_a_task_that_may_become_a_server()
             self.start_postgres_from_an_image_of_another_name()
 
     def reach_a_servers_folder_by_other_names(self) -> None:
@@ -141,7 +143,7 @@ class Writers(Hosts):
             self.start(with_docker=True)
             if self.with_docker:
                 self.one.run(" && ".join(f"docker load --input {IMAGES}/{name}.tar" for name in ("postgres", "patroni", "redis")))
-                self.fails("app run --name above -v above:/var/lib/postgresql postgres", "Mount the volume at /var/lib/postgresql/data")
+                self.fails("app run --name above -v above:/var/lib/postgresql postgres", "with a new volume at /var/lib/postgresql/data")
                 meros(self.one, "app remove above")
             self.start_postgres_from_an_image_of_another_name()
             self.send_redis_elsewhere_by_a_script()
@@ -166,11 +168,20 @@ class Writers(Hosts):
         meros(one, f"app run --name own {volume} --monitor 0s patroni")
         self.assertEqual(sql("own", "table orders"), "42")
         eventually(one, f"{MEROS} exec own -- sh -c '! test -e /var/lib/postgresql/data/MEROS_MISSED'")
-        for image, mount in (("postgres", volume), ("busybox sleep 600", "-v pg:/srv/anywhere")):
-            meros(one, f"app run --name rival {mount} --detach {image}")
-            self.shows("why rival", "where postgres (process")
-            meros(one, "app remove rival")
+        self.fails(f"app run --name rival {volume} postgres", "a database (PostgreSQL), and /own writes to it")
+        meros(one, "app run --name rival -v pg:/srv/anywhere --detach busybox sleep 600")
+        self.shows("why rival", "where postgres (process")
+        meros(one, "app remove rival")
         meros(one, "app remove own")
+
+    def start_postgres_after_a_task_that_may_become_a_server(self) -> None:
+        for source, why in (("/var/lib/late", "which another task has writable"), ("late", "and /early writes to it")):
+            meros(self.one, f"app run --name early -v {source}:/srv/anywhere {QUICK} busybox sleep 600")
+            meros(self.one, f"app run --name late -v {source}:/var/lib/postgresql/data -e POSTGRES_PASSWORD=a --detach postgres")
+            self.shows("why late", why)
+            meros(self.one, "app remove early")
+            eventually(self.one, f"{MEROS} exec late -- pg_isready --host 127.0.0.1")
+            meros(self.one, "app remove late")
 
     def send_redis_elsewhere_by_a_script(self) -> None:
         one = self.one
@@ -185,6 +196,26 @@ class Writers(Hosts):
                 self.fails(f"app update {app} {change}", why)
                 meros(one, f"app rollback {app}")
                 self.assertEqual(eventually(one, f"{MEROS} exec {app} -- redis-cli get order").strip(), "42")
+
+    def test_an_app_that_is_newer_than_the_masters_backup_keeps_its_files(self) -> None:
+        with self.logs_on_failure():
+            one, run = self.one, f"app run --name late {QUICK}"
+            self.start(with_docker=False)
+            key = meros(one, "master recovery-key --replace").strip()
+            one.run(f"echo {key} >~/key")
+            meros(one, "master backup ~/backup")
+            meros(one, f"{run} redis")
+            eventually(one, f"{MEROS} exec late -- sh -c 'redis-cli set order 42 && redis-cli save'")
+            one.stop(SETUP)
+            one.run("rm -r ~/.config")
+            one.start(SETUP, f"{MEROS} init --foreground {self.flags} --restore ~/backup --recovery-key-file ~/key")
+            wait_until_ready(one, times=2)
+            meros(one, f"{run} --dry-run redis >~/late.json")
+            eventually(one, f"{MEROS} app deploy --dry-run ~/late.json 2>&1 | grep 'would start without its files in /data'")
+            meros(one, "master resume")
+            eventually(one, f"{MEROS} volume reinstate image-late-data")
+            meros(one, f"{run} -v image-late-data:/data redis")
+            self.assertEqual(eventually(one, f"{MEROS} exec late -- redis-cli get order").strip(), "42")
 
     def test_a_volume_keeps_its_mode_and_its_app(self) -> None:
         with self.logs_on_failure():

@@ -3,9 +3,11 @@
 //! A server on this host is found among its processes. Of one on another host only the framework knows, which then
 //! labels the task; the agent knows whether both hosts have the same file system there.
 
-use std::fs;
+use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Mutex;
+use std::{fs, io};
 
 use futures_util::future::BoxFuture;
 use meros_agent_base::sandbox::look::aside;
@@ -13,13 +15,34 @@ use meros_agent_containers::additions::Additions;
 use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_core::messages::writable_host_path;
 use meros_agent_storage::volumes::Newcomer;
+use meros_proto::ids::ContainerId;
 use meros_proto::labels::{LOCAL_PATH, STATELESS};
 use meros_proto::mount_table::FileSystem;
+use meros_runtime::sync::lock;
 use tokio_util::sync::CancellationToken;
 
 use super::hook::{Hook, Job};
 
-pub(crate) struct LocalPaths;
+/// Knows the containers that this life of the agent has prepared, since their servers may not run yet.
+#[derive(Default)]
+pub(crate) struct LocalPaths(Mutex<HashMap<ContainerId, Vec<Newcomer>>>);
+
+impl LocalPaths {
+    fn admit(&self, container: &ContainerId, newcomers: &[Newcomer]) -> Result<(), String> {
+        let mut all = lock(&self.0);
+        if let Some(own) =
+            newcomers.iter().find(|own| all.values().flatten().any(|other| own.rivals(other)))
+        {
+            return Err(format!(
+                "it would be a second writer of the database in {}, which another task has writable. Stop that \
+                 task, give each its own folder, or mount it read-only (:ro)",
+                own.folder().display()
+            ));
+        }
+        all.insert(container.clone(), newcomers.to_vec());
+        Ok(())
+    }
+}
 
 impl Hook for LocalPaths {
     fn prepare<'a>(
@@ -35,6 +58,7 @@ impl Hook for LocalPaths {
             if paths.is_empty() && newcomers.is_empty() {
                 return Ok(());
             }
+            self.admit(&job.spec.container, &newcomers)?;
             // The server of a network file system may hang.
             let checking = aside("host paths", move || {
                 paths.iter().try_for_each(|path| check(path))?;
@@ -45,6 +69,11 @@ impl Hook for LocalPaths {
             let checked = stop.run_until_cancelled(checking).await;
             checked.ok_or("it was killed")?.ok_or("no thread could be started")?
         })
+    }
+
+    fn release<'a>(&'a self, container: &'a ContainerId) -> BoxFuture<'a, io::Result<()>> {
+        lock(&self.0).remove(container);
+        Box::pin(std::future::ready(Ok(())))
     }
 }
 

@@ -103,7 +103,7 @@ impl Features {
         let folder = Folder::choose(config.secrets_dir.as_deref(), self.containerizer.instance());
         vec![
             Box::new(Secrets::new(folder, client, self.places(), config.containers.userns_remap)),
-            Box::new(LocalPaths),
+            Box::new(LocalPaths::default()),
             Box::new(Arc::clone(&self.volumes)),
             Box::new(ServerWatches { volumes: Arc::clone(&self.volumes), core: tell.clone() }),
             Box::new(GpuGrants::new(config.gpus.clone(), self.host.work_dir.join(work_dir::GPUS))),

@@ -47,6 +47,20 @@ impl Newcomer {
         (!is_stateless(spec)).then_some(newcomer)
     }
 
+    /// Whether one of both is PostgreSQL's server, and the other, of another task, has the same folder. That one may have
+    /// a server too, which hasn't started yet.
+    pub fn rivals(&self, other: &Self) -> bool {
+        let is_postgres = |one: &Self| one.is_server && one.database == POSTGRESQL;
+        self.folder == other.folder
+            && self.container.root() != other.container.root()
+            && is_postgres(self) != is_postgres(other)
+    }
+
+    /// Where it may keep a database.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// Blocks.
     ///
     /// # Errors

@@ -7,12 +7,14 @@
 //! Any stray is spared while the cluster is paused after a restore. One of an instance with state is also spared after
 //! that, if its number is higher than the stored one, which only a restore can cause. Nothing of this is stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meros_objects::kinds::volume::known_paths::is_scratch;
 use meros_proto::ids::{AgentId, TaskId};
 
 use super::{Instance, InstanceId, TaskUpdate};
+use crate::apps::RunSpec;
 use crate::output::{Call, Effect};
 use crate::path_id::PathId;
 use crate::state::{Marathon, Out};
@@ -30,6 +32,8 @@ struct Spared {
     /// That of the app when its first task was spared. `None`: the backup lacks the app.
     version: Option<Version>,
     tasks: BTreeMap<TaskId, Option<AgentId>>,
+    /// The paths of the `VOLUME`s that their agents keep.
+    image_volumes: BTreeSet<String>,
     /// The app starts no task until they have ended.
     are_killed: bool,
 }
@@ -52,7 +56,22 @@ impl Strays {
         let task = self.spared.get(app).filter(|spared| !spared.are_killed)?.tasks.keys().next()?;
         Some(format!(
             "its task {task} runs, but is newer than the backup from which the masters were restored. Deploy the \
-             app's current definition, or replace that task by the restored one with `meros app restart {app}`"
+             app's current definition, or else run `meros app restart {app}`: that starts the restored one, \
+             whose mounts may have outdated data or none"
+        ))
+    }
+
+    /// Why the new app `spec` would start without the state of its spared task.
+    pub(crate) fn why_files_are_left(&self, spec: &RunSpec) -> Option<String> {
+        let has_state =
+            !spec.is_stateless() && (spec.has_distinct_instances() || spec.has_database_image());
+        let spared = self.spared.get(&spec.id).filter(|spared| has_state && !spared.are_killed)?;
+        let path = spared.image_volumes.iter().find(|path| !spec.mounts_over(path))?;
+        Some(format!(
+            "{} runs, but the restored masters lack it, so a new instance would start without its files in {path}. \
+             `meros master resume` puts them into the trash: then use `meros volume reinstate`, and mount that \
+             volume there. To give the files up, add the label MEROS_STATELESS=true",
+            spec.id
         ))
     }
 
@@ -71,13 +90,23 @@ pub(super) fn found(marathon: &mut Marathon, update: &TaskUpdate, out: &mut Out)
     let is_spared = |_: &InstanceId| is_paused(marathon) || has_newer_state(marathon, &task);
     if let Some(instance) = InstanceId::of_task(task.as_str()).filter(is_spared) {
         let version = version_of(marathon, instance.app());
-        let new = Spared { version, tasks: BTreeMap::new(), are_killed: false };
+        let new = Spared {
+            version,
+            tasks: BTreeMap::new(),
+            image_volumes: BTreeSet::new(),
+            are_killed: false,
+        };
         let spared = marathon.strays.spared.entry(instance.app().clone()).or_insert(new);
         spared.tasks.insert(task.clone(), agent.clone());
+        let paths = update.image_volumes.iter().flat_map(|all| all.split(':'));
+        spared.image_volumes.extend(
+            paths.filter(|path| path.starts_with('/') && !is_scratch(path)).map(str::to_owned),
+        );
         if !spared.are_killed {
             return;
         }
     }
+    discard_files(marathon, &task, agent.as_ref());
     if marathon.connection.is_up() {
         out.effect(Effect::Call(Call::Kill { task, agent, grace: None }));
     }
@@ -119,7 +148,7 @@ pub(crate) fn review(marathon: &mut Marathon, out: &mut Out) {
     }
 }
 
-/// No other instance gets the files of one that the backup lacks, so they go to the trash.
+/// No other instance gets the files of an unknown one, so they go to the trash.
 fn discard_files(marathon: &mut Marathon, task: &TaskId, agent: Option<&AgentId>) {
     let unknown =
         InstanceId::of_task(task.as_str()).filter(|id| marathon.instances.get(id).is_none());

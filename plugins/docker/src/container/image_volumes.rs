@@ -43,7 +43,7 @@ impl Container {
             {
                 return Err(io::Error::other(format!(
                     "Docker would keep the database in the image's VOLUME {0}, and not in the volume that is \
-                     mounted above it. Mount the volume at {0}",
+                     mounted above it. Remove the app, and create it with a new volume at {0}",
                     path.display()
                 )));
             }

@@ -128,24 +128,20 @@ impl Writer {
         self.is_twin_of(other) || (has_same_path && (is_unknown(self) || is_unknown(other)))
     }
 
-    /// Whether `candidate` may be a second server beside this one. An image of any name may have a server, so it counts
+    /// Whether both may be servers of the database. An image of any name may have one, so it counts beside a known server
     /// if it has the volume at the data directory of a database without locks, or anywhere if the volume is only for
     /// PostgreSQL.
-    ///
-    /// The reverse holds only between hosts. On one host the agent sees whether a server runs, so that a helper with a
-    /// writable mount keeps no database from starting.
-    fn excludes(&self, candidate: &Self) -> bool {
+    fn excludes(&self, other: &Self) -> bool {
         let is_server_for = |server: &Self, other: &Self| {
             let usual = crate::expected_database(&server.image, &server.path, &[], &[]);
             let expected = other.expects.as_deref().filter(|name| crate::lacks_locks(name));
             let database = usual.filter(|name| *name == crate::POSTGRESQL).or(expected);
-            database.is_some() && crate::server_of(&server.image) == database
+            server.expects.is_some()
+                && database.is_some()
+                && crate::server_of(&server.image) == database
         };
-        let is_distant =
-            !self.disk.is_empty() && !candidate.disk.is_empty() && self.disk != candidate.disk;
-        let is_rival = (self.expects.is_some() && is_server_for(self, candidate))
-            || (is_distant && is_server_for(candidate, self));
-        self.may_be_twin_of(candidate) || (self.instance != candidate.instance && is_rival)
+        let is_rival = is_server_for(self, other) || is_server_for(other, self);
+        self.may_be_twin_of(other) || (self.instance != other.instance && is_rival)
     }
 
     fn title(&self) -> String {
@@ -342,27 +338,29 @@ mod tests {
     }
 
     #[test]
-    fn an_image_of_any_name_at_the_data_directory_may_be_a_second_server() {
-        let at_data = |instance: &str, image, database: &str, disk: &str| Writer {
-            expects: Some(database.to_owned()),
-            disk: disk.to_owned(),
-            ..writer(instance, &format!("/{instance}"), image)
-        };
+    fn an_image_of_any_name_may_be_a_second_server_whichever_starts_first() {
         let writing = Writing { database: Some("any".to_owned()), ..Writing::default() };
-        for (running, candidate, database, disk, is_refused) in [
-            ("postgres", "team/db", "PostgreSQL", "a", true),
-            ("valkey/valkey", "team/cache", "Redis", "a", true),
-            ("mysql", "percona/xtrabackup", "MySQL", "a", false),
-            ("team/db", "postgres", "PostgreSQL", "a", false),
-            ("team/db", "postgres", "PostgreSQL", "b", true),
+        for (server, path, database, other_expects_it, is_refused) in [
+            ("postgres", "/var/lib/postgresql", "PostgreSQL", false, true),
+            ("postgres", "/shared", "PostgreSQL", false, false),
+            ("postgres", "/shared", "PostgreSQL", true, true),
+            ("valkey/valkey", "/data", "Redis", false, false),
+            ("valkey/valkey", "/data", "Redis", true, true),
+            ("mysql", "/var/lib/mysql", "MySQL", true, false),
         ] {
-            let (first, second) =
-                (at_data("1", running, database, "a"), at_data("2", candidate, database, disk));
-            assert_eq!(writing.conflict(&first, &second).is_some(), is_refused, "{second:?}");
-            let elsewhere = Writer { expects: None, ..second };
-            assert!(disk == "b" || writing.conflict(&first, &elsewhere).is_none());
-            let dedicated = Writer { path: "/var/lib/postgresql".to_owned(), ..first };
-            assert!(running != "postgres" || writing.conflict(&dedicated, &elsewhere).is_some());
+            let expects = Some(database.to_owned());
+            let other = Writer {
+                expects: expects.clone().filter(|_| other_expects_it),
+                ..writer("2", "/other", "team/own")
+            };
+            let server = Writer { expects, path: path.to_owned(), ..writer("1", "/db", server) };
+            for (first, second) in [(&server, &other), (&other, &server)] {
+                assert_eq!(
+                    writing.conflict(first, second).is_some(),
+                    is_refused,
+                    "{first:?} {second:?}"
+                );
+            }
         }
     }
 

@@ -22,7 +22,8 @@ pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeE
     let mut faults = put.filter(|_| draft.undoes.is_none()).filter_map(|new| {
         let Some(old) = marathon.root.apps.get(&new.id) else {
             let left = left_on_host(marathon, new).map(|why| Violation::new("/constraints", why));
-            return left.or_else(|| Some(Violation::new("/", beside_mount(new)?)));
+            let why = || marathon.strays.why_files_are_left(new).or_else(|| beside_mount(new));
+            return left.or_else(|| Some(Violation::new("/", why()?)));
         };
         let is_rollback = draft.is_restore || draft.restores_group;
         // The version before a failed update has its files. After a restore, `old` may not be what runs.
@@ -33,7 +34,7 @@ pub(super) fn validate(marathon: &Marathon, draft: &Draft) -> Result<(), ChangeE
         }
         let why = (is_rollback.then(|| left_by_rollback(marathon, old, new)).flatten())
             .or_else(|| missed(marathon, old, new))
-            .or_else(|| missed_by_image(marathon, old, new).filter(|_| !is_rollback))
+            .or_else(|| missed_by_image(marathon, old, new))
             .or_else(|| replaced_mount(marathon, old, new))
             .or_else(|| beside_mount(new).filter(|_| beside_mount(old).is_none()));
         Some(Violation::new("/", why?))
@@ -183,7 +184,9 @@ fn missed(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
 
 /// Another image would look for the database where it isn't.
 fn missed_by_image(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<String> {
-    if images(old).eq(images(new)) {
+    // An earlier image may be the way back. If it isn't, the agent sees that.
+    let mut earlier = marathon.history.get(&new.id).into_iter().flat_map(|all| all.values());
+    if images(old).eq(images(new)) || earlier.any(|spec| images(spec).eq(images(new))) {
         return None;
     }
     let (before, after, directory) = (old.stores(), new.stores(), directory_of(marathon, old)?);
