@@ -176,7 +176,8 @@ class State(Hosts):
         (host,) = tasks(self.one, app).values()
         drain()
         (drained,) = (it for it in self.lan.hosts if host in (it.name, it.address))
-        self.assert_refused(drained, "leave --force", f"leaving deletes (this host's data|the files that these tasks keep outside volumes: .*{app})")
+        kept = f"this host's data|the files that these tasks keep outside volumes: .*{app}"
+        self.assert_refused(drained, "leave --force", f"leaving deletes ({kept})")
         meros(self.one, f"agent reactivate {host}")
         self.has_its_key(app)
         meros(self.one, f"{drain()} --yes")

@@ -211,7 +211,7 @@ class Writers(Hosts):
             one.start(SETUP, f"{MEROS} init --foreground {self.flags} --restore ~/backup --recovery-key-file ~/key")
             wait_until_ready(one, times=2)
             meros(one, f"{run} --dry-run redis >~/late.json")
-            eventually(one, f"{MEROS} app deploy --dry-run ~/late.json 2>&1 | grep 'would start without its files in /data'")
+            eventually(one, f"{MEROS} apply --dry-run -f ~/late.json 2>&1 | grep 'would start without its files in /data'")
             meros(one, "master resume")
             eventually(one, f"{MEROS} volume reinstate image-late-data")
             meros(one, f"{run} -v image-late-data:/data redis")
