@@ -14,9 +14,9 @@ test("a question finds its guide, though no section has all of its words", { ski
   const page = await cluster.newPage();
   for (const [question, section] of [
     ["run command every 15 minutes", "on a schedule"],
-    ["autoscale instances when busy", "Scale automatically"],
+    ["autoscale instances when busy", "Scale an app"],
     ["reboot node move work away", "Drain a host"],
-    ["instances never on same host", "Never run two instances"],
+    ["instances never on same host", "Spread replicas"],
     ["what did a leaked token do", "Revoke a leaked token"],
     ["maxBodyBytes", "Rules"],
   ]) {
