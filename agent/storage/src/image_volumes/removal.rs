@@ -31,17 +31,36 @@ pub(super) async fn delete(path: &Path, runtimes: &Runtimes) -> Result<(), Strin
     let folder = VolumeFolder(path.to_owned());
     let same = folder.clone();
     blocking(move || discard(&same)).await?;
-    for name in folder.docker_volumes().map_err(|error| error.to_string())? {
+    let names = folder.docker_volumes().map_err(|error| error.to_string())?;
+    if !names.is_empty() {
         let daemon = runtimes.get(RuntimeKind::Docker).and_then(|runtime| runtime.volumes());
-        let daemon = daemon.ok_or("this agent doesn't use Docker")?;
-        if folder.trash_name().is_none() || save_from_daemon(&folder, &*daemon, &name).await? {
-            daemon.remove_volume(&name).await?;
-        }
+        remove_from_daemon(&folder, &*daemon.ok_or("this agent doesn't use Docker")?, names)
+            .await?;
     }
     blocking(move || tree::remove(&folder.0)).await
 }
 
-/// Returns whether the daemon's volume is no longer needed. Only root can read it.
+/// The daemon keeps a volume for as long as an ended container has it. That must not delay the others' way to the trash.
+async fn remove_from_daemon(
+    folder: &VolumeFolder,
+    daemon: &dyn DaemonVolumes,
+    names: Vec<String>,
+) -> Result<(), String> {
+    let mut outcome = Ok(());
+    for name in names {
+        let removed = async {
+            if folder.trash_name().is_none() || save_from_daemon(folder, daemon, &name).await? {
+                daemon.remove_volume(&name).await?;
+            }
+            Ok(())
+        };
+        outcome = outcome.and(removed.await);
+    }
+    outcome
+}
+
+/// Returns whether the daemon's volume is no longer needed. Only root can read it, so another agent leaves it there.
+/// After any other failure, such as a full disk, the folder stays for another attempt.
 async fn save_from_daemon(
     folder: &VolumeFolder,
     daemon: &dyn DaemonVolumes,
@@ -57,7 +76,11 @@ async fn save_from_daemon(
         if let Err(error) = &copied {
             warn!(%error, name, "a volume can't go to the trash, and stays in the Docker daemon");
         }
-        tree::remove(&folder.0.join(COPY)).map(|()| copied.is_ok())
+        tree::remove(&folder.0.join(COPY))?;
+        match copied {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(false),
+            copied => copied.map(|()| true),
+        }
     };
     blocking(copy).await
 }
@@ -107,10 +130,48 @@ async fn blocking<T: Send + 'static>(
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::path::PathBuf;
 
     use meros_agent_base::work_dir;
+    use meros_plugin_api::container_runtime::BoxFuture;
 
     use super::*;
+
+    /// Has its volumes in this folder, and an ended container for each.
+    struct BusyDaemon(PathBuf);
+
+    impl DaemonVolumes for BusyDaemon {
+        fn find_volume<'a>(
+            &'a self,
+            name: &'a str,
+        ) -> BoxFuture<'a, Result<Option<DaemonVolume>, String>> {
+            Box::pin(async move { Ok(Some(DaemonVolume::Directory(self.0.join(name)))) })
+        }
+
+        fn remove_volume<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<(), String>> {
+            Box::pin(async { Err("the volume is in use".to_owned()) })
+        }
+    }
+
+    #[tokio::test]
+    async fn each_volume_of_a_daemon_goes_to_the_trash_once_although_none_can_be_removed_yet() {
+        let top = tempfile::tempdir().unwrap();
+        let folder = VolumeFolder(top.path().join(work_dir::IMAGE_VOLUMES).join("folder"));
+        let (daemon, names) = (BusyDaemon(top.path().join("daemon")), ["earlier", "later"]);
+        fs::create_dir_all(&folder.0).unwrap();
+        folder.set_trash_name("shop", "instance 1 db").unwrap();
+        for name in names {
+            fs::create_dir_all(daemon.0.join(name).join(name)).unwrap();
+        }
+        for _ in 0..2 {
+            let removed =
+                remove_from_daemon(&folder, &daemon, names.map(str::to_owned).into()).await;
+            assert_eq!(removed.unwrap_err(), "the volume is in use");
+            let trash = removed_volumes::waiting(top.path());
+            let copies = |name| trash.iter().filter(|it| it.path.join(name).exists()).count();
+            assert_eq!(names.map(copies), [1, 1]);
+        }
+    }
 
     #[test]
     fn only_a_folder_that_had_to_last_has_volumes_for_the_trash() {
