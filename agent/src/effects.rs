@@ -169,7 +169,7 @@ pub(crate) async fn observe(
     containerizer: Containerizer,
     checker: CheckerHandle,
     networks: Option<Networks>,
-    image_volumes: ImageVolumes,
+    (image_volumes, preparations): (ImageVolumes, Preparations),
     inbox: Inbox<Input>,
 ) {
     loop {
@@ -184,7 +184,10 @@ pub(crate) async fn observe(
             Some(input) = told.recv() => as_member(input, networks.as_ref()),
         };
         let facts = match &input {
-            Input::Container(id, ContainerEvent::Started { .. }) => facts_of(&containerizer, id),
+            Input::Container(id, ContainerEvent::Started { pid }) => {
+                preparations.note_start(id, *pid);
+                facts_of(&containerizer, id)
+            }
             _ => Vec::new(),
         };
         let kept = match &input {

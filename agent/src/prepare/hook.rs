@@ -23,6 +23,7 @@ pub(crate) struct Job {
     /// What plugins learn of a task that asks for any.
     pub(super) task: Option<Task>,
     pub(super) gpus: usize,
+    pub(super) is_job: bool,
 }
 
 /// What a secret becomes.
@@ -40,6 +41,7 @@ impl Job {
         Ok(Self {
             task: for_plugins(&spec, task),
             gpus: task.resources.gpus().as_f64() as usize,
+            is_job: task.is_job,
             ..Self::new(spec, places::of_own_container(&info))
         })
     }
@@ -61,6 +63,7 @@ impl Job {
             secrets: secrets.map(|(place, secret)| (target(place), secret.clone())).collect(),
             task: None,
             gpus: 0,
+            is_job: false,
         }
     }
 }
@@ -88,6 +91,9 @@ pub(crate) trait Hook: Send + Sync {
         additions: &'a mut Additions,
         stop: &'a CancellationToken,
     ) -> BoxFuture<'a, Result<(), String>>;
+
+    /// A prepared container has got its first process.
+    fn note_start(&self, _container: &ContainerId, _pid: i32) {}
 
     /// Undoes `prepare`, also one that failed or never ran. It is called again after an error.
     fn release<'a>(&'a self, _container: &'a ContainerId) -> BoxFuture<'a, io::Result<()>> {

@@ -20,7 +20,7 @@ use super::hook::{Hook, Job};
 const RELEASE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// Sends requests to a [`Preparer`]. Only queues.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Preparations {
     orders: mpsc::UnboundedSender<Order>,
     additions: AllAdditions,
@@ -30,6 +30,7 @@ pub(crate) struct Preparations {
 enum Order {
     Prepare(Box<Job>),
     Stop(ContainerId),
+    NoteStart(ContainerId, i32),
     Release(ContainerId),
 }
 
@@ -44,6 +45,13 @@ impl Preparations {
     pub(crate) fn stop(&self, container: &ContainerId) {
         if self.additions.has(container) {
             self.order(Order::Stop(container.clone()));
+        }
+    }
+
+    /// Tells the hooks of a container's first process, if it was prepared.
+    pub(crate) fn note_start(&self, container: &ContainerId, pid: u32) {
+        if self.additions.has(container) {
+            self.order(Order::NoteStart(container.clone(), pid.cast_signed()));
         }
     }
 
@@ -115,6 +123,9 @@ impl Preparer {
                     }
                     Some(Order::Stop(container)) => {
                         stops.get(&container).inspect(|stop| stop.cancel());
+                    }
+                    Some(Order::NoteStart(container, pid)) => {
+                        self.hooks.iter().for_each(|hook| hook.note_start(&container, pid));
                     }
                     Some(Order::Release(container)) => {
                         releasing.spawn(release(Arc::clone(&self.hooks), container, Some(done.clone())));

@@ -1,43 +1,61 @@
-//! Follows the start of a task that has a database in one of its mounts, and ends the task if its [`ServerWatch`] finds a fault.
+//! Follows the start of a task that may open a database in one of its mounts, and ends the task if its [`ServerWatch`] finds a fault.
 //!
 //! No event says that a process has opened a directory, so the watch looks regularly until a server has done so.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use meros_agent_base::sandbox::look::aside;
 use meros_agent_containers::additions::Additions;
 use meros_agent_core::Input;
-use meros_agent_core::input::Reply;
 use meros_agent_core::limits::{Eviction, Exhausted};
-use meros_agent_core::view::View;
 use meros_agent_storage::volumes::{Finding, ServerWatch, Volumes};
 use meros_launcher::tree;
-use meros_proto::caller::Caller;
 use meros_proto::ids::ContainerId;
-use meros_proto::task_state::is_terminal;
 use meros_runtime::spawn::spawn;
-use tokio::sync::{mpsc, oneshot};
+use meros_runtime::sync::lock;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::hook::{Hook, Job};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause between two looks is a tenth of the task's age, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_millis(800);
 /// A task that has started no server by then is taken for another program.
 const WATCH_MAX: Duration = Duration::from_mins(10);
 
-type Core = mpsc::UnboundedSender<Input>;
-
 pub(crate) struct ServerWatches {
-    pub(crate) volumes: Arc<Volumes>,
-    pub(crate) core: Core,
+    volumes: Arc<Volumes>,
+    core: mpsc::UnboundedSender<Input>,
+    containers: Mutex<HashMap<ContainerId, Prepared>>,
 }
 
-/// A container that has started.
-struct Started {
-    pid: i32,
-    is_job: bool,
+struct Prepared {
+    /// The directories that it has writable.
+    sources: Vec<PathBuf>,
+    /// It waits here for the container's start.
+    watch: Option<ServerWatch>,
+}
+
+impl ServerWatches {
+    pub(crate) fn new(volumes: Arc<Volumes>, core: mpsc::UnboundedSender<Input>) -> Self {
+        Self { volumes, core, containers: Mutex::default() }
+    }
+
+    /// Notes the `sources` of a container, and returns those that another task has too.
+    fn add(&self, container: &ContainerId, sources: Vec<PathBuf>) -> Vec<PathBuf> {
+        let mut all = lock(&self.containers);
+        let others = all.iter().filter(|(other, _)| other.root() != container.root());
+        let theirs = others.flat_map(|(_, prepared)| &prepared.sources);
+        let taken = theirs.filter(|source| sources.contains(source)).cloned().collect();
+        all.insert(container.clone(), Prepared { sources, watch: None });
+        taken
+    }
 }
 
 impl Hook for ServerWatches {
@@ -53,50 +71,47 @@ impl Hook for ServerWatches {
             let Some(plan) = planned.await.ok_or("it was killed")? else {
                 return Ok(());
             };
+            let (container, is_job) = (&job.spec.container, job.is_job);
+            let taken = self.add(container, plan.sources().map(Path::to_owned).collect());
             // The server of a network file system may hang.
-            let searched = stop.run_until_cancelled(aside("databases", || plan.begin())).await;
-            if let Some(watch) =
-                searched.ok_or("it was killed")?.ok_or("no thread could be started")??
-            {
-                spawn(follow(self.core.clone(), job.spec.container.clone(), watch));
+            let searching = aside("databases", move || plan.begin(is_job, &taken));
+            let searched = stop.run_until_cancelled(searching).await;
+            let watch = searched.ok_or("it was killed")?.ok_or("no thread could be started")??;
+            if let Some(prepared) = lock(&self.containers).get_mut(container) {
+                prepared.watch = watch;
             }
             Ok(())
         })
     }
-}
 
-async fn follow(core: Core, container: ContainerId, watch: ServerWatch) {
-    let Some(started) = await_start(&core, &container).await else { return };
-    if let Some(detail) = aside("databases", move || find_fault(watch, &started)).await.flatten() {
-        let eviction = Eviction { resource: Exhausted::Database, detail };
-        // It fails when the agent stops.
-        let _ = core.send(Input::OverLimit(container.root(), eviction));
+    fn note_start(&self, container: &ContainerId, pid: i32) {
+        let watch = lock(&self.containers).get_mut(container).and_then(|it| it.watch.take());
+        let Some(watch) = watch else { return };
+        let (core, container) = (self.core.clone(), container.root());
+        spawn(async move {
+            if let Some(detail) = aside("databases", move || find_fault(watch, pid)).await.flatten()
+            {
+                let eviction = Eviction { resource: Exhausted::Database, detail };
+                // It fails when the agent stops.
+                let _ = core.send(Input::OverLimit(container, eviction));
+            }
+        });
     }
-}
 
-/// `None` if the container ends before it has a process, or the agent stops.
-async fn await_start(core: &Core, container: &ContainerId) -> Option<Started> {
-    loop {
-        tokio::time::sleep(LOOK_INTERVAL).await;
-        let (sender, receiver) = oneshot::channel();
-        let reply = Reply::new(move |view: View| drop(sender.send(view)));
-        core.send(Input::View { caller: Caller::default(), reply }).ok()?;
-        let view = receiver.await.ok()?;
-        let mut live = view.tasks.iter().filter(|task| !is_terminal(task.state));
-        let task = live.find(|task| task.container == *container)?;
-        let executor = view.executors.iter().find(|executor| executor.container == *container);
-        if let Some(pid) = executor.map_or(task.pid, |executor| executor.pid) {
-            return Some(Started { pid: pid.cast_signed(), is_job: task.spec.is_job });
-        }
+    fn release<'a>(&'a self, container: &'a ContainerId) -> BoxFuture<'a, io::Result<()>> {
+        lock(&self.containers).remove(container);
+        Box::pin(std::future::ready(Ok(())))
     }
 }
 
 /// Blocks.
-fn find_fault(mut watch: ServerWatch, started: &Started) -> Option<String> {
-    let (deadline, identity) = (Instant::now() + WATCH_MAX, tree::started_at(started.pid)?);
-    while Instant::now() < deadline && tree::started_at(started.pid) == Some(identity) {
-        match watch.look(started.pid, started.is_job) {
-            Finding::Undecided => std::thread::sleep(LOOK_INTERVAL),
+fn find_fault(mut watch: ServerWatch, pid: i32) -> Option<String> {
+    let (began, identity) = (Instant::now(), tree::started_at(pid)?);
+    while began.elapsed() < WATCH_MAX && tree::started_at(pid) == Some(identity) {
+        match watch.look(pid) {
+            Finding::Undecided => {
+                std::thread::sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
+            }
             Finding::Fine => return None,
             Finding::Fault(why) => return Some(why),
         }

@@ -105,7 +105,7 @@ impl Features {
             Box::new(Secrets::new(folder, client, self.places(), config.containers.userns_remap)),
             Box::new(LocalPaths::default()),
             Box::new(Arc::clone(&self.volumes)),
-            Box::new(ServerWatches { volumes: Arc::clone(&self.volumes), core: tell.clone() }),
+            Box::new(ServerWatches::new(Arc::clone(&self.volumes), tell.clone())),
             Box::new(GpuGrants::new(config.gpus.clone(), self.host.work_dir.join(work_dir::GPUS))),
             Box::new(self.steps.clone()),
             Box::new(FileCopies {

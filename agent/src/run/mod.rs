@@ -196,7 +196,7 @@ async fn run_role(
         secrets: plugins.secret_generator.clone(),
         router,
         link: link_handle,
-        preparations,
+        preparations: preparations.clone(),
         conclusions: features.conclusions(&config, &tell),
         checker: checker_handle.clone(),
         streams: streams.clone(),
@@ -232,7 +232,7 @@ async fn run_role(
         containerizer.clone(),
         checker_handle,
         own,
-        features.settings.image_volumes.clone(),
+        (features.settings.image_volumes.clone(), preparations),
         inbox.clone(),
     ));
     let mut upkeep = Upkeep::default();

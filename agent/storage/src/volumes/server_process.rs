@@ -37,8 +37,24 @@ impl ServerProcess {
     /// Whether `directory` is its data directory.
     pub(super) fn works_in(&self, directory: &Path) -> bool {
         let wanted = directory.join(open_file_of(self.database).unwrap_or_default());
-        let held = self.held().and_then(|held| identity(&held));
-        held.is_some() && held == identity(&wanted)
+        self.place().is_some_and(|place| Some(place) == identity(&wanted))
+    }
+
+    /// Is the same for two servers of one kind if their data directory is.
+    pub(super) fn place(&self) -> Option<(u64, u64)> {
+        identity(&self.held()?)
+    }
+
+    /// Whether its first thread waits for something other than the processor or the disk.
+    pub(super) fn is_asleep(&self) -> bool {
+        tree::stat_fields(self.pid)
+            .is_some_and(|fields| fields.first().is_some_and(|state| state == "S"))
+    }
+
+    /// The link to a file that it has open, by the path that it sees.
+    pub(super) fn find_open(&self, is_wanted: impl Fn(&Path) -> bool) -> Option<PathBuf> {
+        let mut links = fs::read_dir(self.path("fd")).ok()?.flatten().map(|entry| entry.path());
+        links.find(|link| fs::read_link(link).is_ok_and(|target| is_wanted(&target)))
     }
 
     /// Whether it has chosen its data directory, and takes clients from the network. The servers that scripts start to
@@ -72,8 +88,7 @@ impl ServerProcess {
     /// The link to what it holds of its data directory: that directory, or a file in it.
     fn held(&self) -> Option<PathBuf> {
         let Some(file) = open_file_of(self.database) else { return Some(self.path("cwd")) };
-        let mut links = fs::read_dir(self.path("fd")).ok()?.flatten().map(|entry| entry.path());
-        links.find(|link| fs::read_link(link).is_ok_and(|target| target.ends_with(file)))
+        self.find_open(|target| target.ends_with(file))
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -103,7 +118,7 @@ pub(super) mod stand_in {
     pub(in crate::volumes) struct StandIn(Child);
 
     impl StandIn {
-        /// Returns when `script` has run in `directory`.
+        /// Returns when `script` has run in `directory`, and the shell waits.
         pub(in crate::volumes) fn start(name: &str, directory: &Path, script: &str) -> Self {
             let programs = tempfile::tempdir().unwrap();
             std::os::unix::fs::symlink("/bin/sh", programs.path().join(name)).unwrap();
@@ -113,6 +128,14 @@ pub(super) mod stand_in {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(listener);
             let mut child = command.spawn().unwrap();
             child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+            let process = super::ServerProcess {
+                pid: child.id().cast_signed(),
+                database: "",
+                program: String::new(),
+            };
+            while !process.is_asleep() {
+                std::thread::yield_now();
+            }
             Self(child)
         }
 

@@ -15,15 +15,23 @@ use super::writers::{command_of, is_stateless, repository_of};
 pub struct Newcomer {
     container: ContainerId,
     database: &'static str,
-    /// Its image has the name of that database's server. An image of another name may have the server too.
-    is_server: bool,
-    /// Otherwise the container counts as a possible server only if `source` itself is PostgreSQL's data directory.
-    is_expected: bool,
+    evidence: Evidence,
     source: PathBuf,
     /// Its data directory within `source`, or `source` itself if it names none.
     folder: PathBuf,
     /// The container has `source` where images keep a database by default.
     is_at_usual_path: bool,
+}
+
+/// What shows that a container has a database's server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Evidence {
+    /// It counts as a possible server only if its folder itself is PostgreSQL's data directory.
+    None,
+    /// It has the folder as a data directory. An image of any name may have the server.
+    Path,
+    /// Its image also has the name of that server.
+    Image,
 }
 
 impl Newcomer {
@@ -38,8 +46,11 @@ impl Newcomer {
         let newcomer = Self {
             container: spec.container.clone(),
             database: server.or(expected.filter(|name| lacks_locks(name))).unwrap_or(POSTGRESQL),
-            is_server: server.is_some(),
-            is_expected: expected.is_some(),
+            evidence: match (server, expected) {
+                (Some(_), _) => Evidence::Image,
+                (None, Some(_)) => Evidence::Path,
+                (None, None) => Evidence::None,
+            },
             source: source.to_owned(),
             folder: source.join(within.ok()?),
             is_at_usual_path: expected_database(&image, path, &[], &[]).is_some(),
@@ -50,7 +61,8 @@ impl Newcomer {
     /// Whether one of both is PostgreSQL's server, and the other, of another task, has the same folder. That one may have
     /// a server too, which hasn't started yet.
     pub fn rivals(&self, other: &Self) -> bool {
-        let is_postgres = |one: &Self| one.is_server && one.database == POSTGRESQL;
+        let is_postgres =
+            |one: &Self| one.evidence == Evidence::Image && one.database == POSTGRESQL;
         self.folder == other.folder
             && self.container.root() != other.container.root()
             && is_postgres(self) != is_postgres(other)
@@ -69,7 +81,7 @@ impl Newcomer {
         let is_own = |found: &Database| {
             found.name == self.database && (self.is_at_usual_path || found.directory == self.source)
         };
-        let is_new = self.is_server && !self.folder.exists();
+        let is_new = self.evidence == Evidence::Image && !self.folder.exists();
         let Some(found) = is_new.then(|| find_database(&self.source)).flatten().filter(is_own)
         else {
             return Ok(());
@@ -90,7 +102,8 @@ impl Newcomer {
     /// # Errors
     /// A server of the same kind works there.
     pub fn check_servers(&self) -> Result<(), String> {
-        if !self.is_expected && Database::in_directory(self.folder.clone()).is_none() {
+        if self.evidence == Evidence::None && Database::in_directory(self.folder.clone()).is_none()
+        {
             return Ok(());
         }
         let found = find_database(&self.folder).map(|found| found.directory);
@@ -122,8 +135,7 @@ mod tests {
         Newcomer {
             container,
             database,
-            is_server: true,
-            is_expected: true,
+            evidence: Evidence::Image,
             source,
             folder,
             is_at_usual_path: true,
@@ -167,7 +179,7 @@ mod tests {
         assert!(refusal.contains(&format!("postgres (process {})", server.pid())), "{refusal}");
         assert_eq!((check("PostgreSQL", "other"), check("Redis", "db")), (Ok(()), Ok(())));
         let at_any_path = |folder| {
-            Newcomer { is_expected: false, ..newcomer("PostgreSQL", at(folder), at(folder)) }
+            Newcomer { evidence: Evidence::None, ..newcomer("PostgreSQL", at(folder), at(folder)) }
                 .check_servers()
         };
         assert!(at_any_path("db/18/docker").is_err() && at_any_path("db").is_ok());

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// A second server damages its files within moments.
 pub const POSTGRESQL: &str = "PostgreSQL";
-/// Its server starts empty if it is told to keep a log, and has only a snapshot.
+/// Its server loads either its log or its snapshot, also if only the other one has the keys.
 pub const REDIS: &str = "Redis";
 
 /// How one database is recognized.
@@ -28,16 +28,20 @@ struct Signs {
 }
 
 impl Signs {
-    /// The data directory that a container's command line names. Its parts may be a shell's script.
+    /// The data directory that a container's command line names.
     fn directory_in<'a>(&self, image: &str, command: &[&'a str]) -> Option<&'a str> {
         let (programs, option) = self.option;
-        let words =
-            command.iter().flat_map(|part| part.split([' ', '\t', '\n', '=', '"', '\'', ';']));
-        let words = words.filter(|word| !word.is_empty());
+        let words = words_of(command);
         let mut names = words.clone().filter_map(|word| word.rsplit('/').next()).chain([image]);
         let is_run = names.any(|name| programs.contains(&name));
         words.skip_while(|word| *word != option).nth(1).filter(|_| is_run)
     }
+}
+
+/// The parts of a command line may be a shell's script.
+fn words_of<'a>(command: &[&'a str]) -> impl Iterator<Item = &'a str> + Clone {
+    let words = command.iter().flat_map(|part| part.split([' ', '\t', '\n', '=', '"', '\'', ';']));
+    words.filter(|word| !word.is_empty())
 }
 
 /// MariaDB comes before MySQL, whose files it has too.
@@ -153,12 +157,7 @@ pub fn named_data_directory<'a>(
 
 /// Whether a command line makes Redis load its append-only log under the usual name, and not its snapshot.
 pub fn turns_on_redis_log(command: &[&str]) -> bool {
-    let words = Vec::from_iter(
-        command
-            .iter()
-            .flat_map(|part| part.split([' ', '\t', '\n', '"', '\'', ';']))
-            .filter(|word| !word.is_empty()),
-    );
+    let words = Vec::from_iter(words_of(command));
     words.windows(2).any(|pair| pair == ["--appendonly", "yes"])
         && !words.iter().any(|word| ["--appenddirname", "--appendfilename"].contains(word))
 }

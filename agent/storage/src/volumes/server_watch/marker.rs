@@ -1,4 +1,4 @@
-//! The file that says of a database that a server has started without it. Blocks.
+//! The files by which one start of a server tells the next one what is wrong with a database. Blocks.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -9,33 +9,52 @@ use std::path::Path;
 use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, fstat, open, openat, openat2, unlinkat};
 use tracing::warn;
 
-pub(super) const NAME: &str = "MEROS_MISSED";
-const TEXT: &str = "A task with this folder has started a new database instead of this one, and Meros has ended it.\n\
-                    Meros removes this file when a server opens this database. Delete it to go on with the new one.\n";
-
-pub(super) fn exists(directory: &Path) -> bool {
-    directory.join(NAME).symlink_metadata().is_ok()
+pub(super) struct Marker {
+    pub(super) name: &'static str,
+    /// For a user who finds the file.
+    text: &'static str,
 }
 
-pub(super) fn create(mount: &Path, directory: &Path) {
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-    let written = open_within(mount, directory).and_then(|directory| {
-        let mut file = File::from(openat(&directory, NAME, flags, Mode::from_raw_mode(0o644))?);
-        // Start scripts change the owner of all files, and fail on one that the container's users don't have.
-        let owner = fstat(&directory)?;
-        fchown(&file, Some(owner.st_uid), Some(owner.st_gid))?;
-        file.write_all(TEXT.as_bytes())
-    });
-    if let Some(error) = written.err().filter(|it| it.kind() != io::ErrorKind::AlreadyExists) {
-        warn!(%error, ?directory, "could not mark a database that a task has missed");
+pub(super) const MISSED: Marker = Marker {
+    name: "MEROS_MISSED",
+    text: "A task with this folder has started a new database instead of this one, and Meros has ended it.\n\
+           Meros removes this file when a server opens this database. Delete it to go on with the new one.\n",
+};
+
+pub(super) const OUTDATED_LOG: Marker = Marker {
+    name: "MEROS_OUTDATED_LOG",
+    text: "The append-only log in this folder is older than dump.rdb, so Meros ends a Redis that loads it.\n\
+           `redis-cli config set appendonly yes` writes a new log. Delete this file to go on with the old one.\n",
+};
+
+impl Marker {
+    pub(super) fn exists(&self, directory: &Path) -> bool {
+        directory.join(self.name).symlink_metadata().is_ok()
     }
-}
 
-pub(super) fn remove(mount: &Path, directory: &Path) {
-    let removed = open_within(mount, directory)
-        .and_then(|directory| Ok(unlinkat(directory, NAME, AtFlags::empty())?));
-    if let Some(error) = removed.err().filter(|it| it.kind() != io::ErrorKind::NotFound) {
-        warn!(%error, ?directory, "could not remove the mark of a database");
+    /// Replaces an earlier one, so that it has the current time.
+    pub(super) fn create(&self, mount: &Path, directory: &Path) {
+        self.remove(mount, directory);
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let written = open_within(mount, directory).and_then(|directory| {
+            let mode = Mode::from_raw_mode(0o644);
+            let mut file = File::from(openat(&directory, self.name, flags, mode)?);
+            // Start scripts change the owner of all files, and fail on one that the container's users don't have.
+            let owner = fstat(&directory)?;
+            fchown(&file, Some(owner.st_uid), Some(owner.st_gid))?;
+            file.write_all(self.text.as_bytes())
+        });
+        if let Err(error) = written {
+            warn!(%error, ?directory, name = self.name, "could not mark a database");
+        }
+    }
+
+    pub(super) fn remove(&self, mount: &Path, directory: &Path) {
+        let removed = open_within(mount, directory)
+            .and_then(|directory| Ok(unlinkat(directory, self.name, AtFlags::empty())?));
+        if let Some(error) = removed.err().filter(|it| it.kind() != io::ErrorKind::NotFound) {
+            warn!(%error, ?directory, name = self.name, "could not remove the mark of a database");
+        }
     }
 }
 

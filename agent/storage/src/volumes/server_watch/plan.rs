@@ -9,13 +9,11 @@ use meros_agent_core::messages::writable_host_path;
 use meros_images::{VolumeFolder, owner};
 use meros_volumes::{REDIS, expected_database, turns_on_redis_log};
 
-use super::{Existing, ServerWatch, marker, modified};
+use super::marker::MISSED;
+use super::{Existing, ServerWatch, modified, redis};
 use crate::volumes::databases::{Database, directories_of};
 use crate::volumes::state::Volumes;
 use crate::volumes::writers::{command_of, is_stateless, repository_of};
-
-/// Stands for the path of a `VOLUME` that the latest image lacks.
-const EARLIER_VOLUME: &str = "the VOLUME of its earlier image";
 
 /// The writable folders of a container, before anybody has looked into them.
 #[derive(Debug)]
@@ -27,13 +25,31 @@ pub struct Plan {
 #[derive(Debug)]
 pub(super) struct Folder {
     pub(super) source: PathBuf,
-    /// Where the container has it.
-    pub(super) path: String,
+    /// Where the container has it. `None`: it is a `VOLUME` that the latest image lacks.
+    pub(super) path: Option<PathBuf>,
     /// The container is expected to keep a database there.
     pub(super) is_for_database: bool,
-    pub(super) allows_other_servers: bool,
+    pub(super) other_servers: OtherServers,
     /// It is a `VOLUME` that the agent has kept of an earlier task.
     pub(super) is_of_image: bool,
+}
+
+/// What happens if the server of another container opens the same database in a folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OtherServers {
+    AreAllowed,
+    /// The other container is watched too, and the later server has to end.
+    StayIfEarlier,
+    /// The other container got the folder first and without a database, so nothing watches it.
+    HavePrecedence,
+}
+
+impl Folder {
+    /// How a message names a directory in it.
+    pub(super) fn path_of(&self, directory: &Path) -> PathBuf {
+        let top = self.path.as_deref().unwrap_or(Path::new("the VOLUME of its earlier image"));
+        top.iter().chain(directory.strip_prefix(&self.source).into_iter().flatten()).collect()
+    }
 }
 
 impl Volumes {
@@ -46,22 +62,29 @@ impl Volumes {
         let (image, command) = (repository_of(spec), command_of(spec));
         let folder = |source: &Path, path: &str| Folder {
             source: source.to_owned(),
-            path: path.to_owned(),
+            path: (!path.is_empty()).then(|| path.into()),
             is_for_database: expected_database(&image, path, &spec.env, &command).is_some(),
-            allows_other_servers: false,
+            other_servers: OtherServers::StayIfEarlier,
             is_of_image: false,
         };
         let of_host = spec.info.iter().flat_map(|info| &info.volumes).filter_map(|volume| {
             Some(folder(Path::new(writable_host_path(volume)?), volume.container_path()))
         });
         let of_cluster = mounts.iter().filter(|mount| !mount.read_only).map(|mount| Folder {
-            allows_other_servers: self.writers.allows_other_servers(&mount.volume),
+            other_servers: match self.writers.allows_other_servers(&mount.volume) {
+                true => OtherServers::AreAllowed,
+                false => OtherServers::StayIfEarlier,
+            },
             ..folder(&mount.source, &mount.container_path)
         });
         let mut folders = Vec::from_iter(of_host.chain(of_cluster));
         // What a mount has taken the place of is outdated.
-        let is_covered =
-            |path: &str| folders.iter().any(|mount| Path::new(path).starts_with(&mount.path));
+        let is_covered = |path: &str| {
+            folders
+                .iter()
+                .flat_map(|mount| &mount.path)
+                .any(|mount| Path::new(path).starts_with(mount))
+        };
         let of_image = kept.iter().filter(|(path, _)| !is_covered(path));
         let of_image = Vec::from_iter(
             of_image.map(|(path, source)| Folder { is_of_image: true, ..folder(source, path) }),
@@ -71,7 +94,7 @@ impl Volumes {
             .then(|| Plan { folders, turns_on_redis_log: turns_on_redis_log(&command) })
     }
 
-    /// Each with its path in the latest container. Those that can't be read are left out.
+    /// Each with its path in the latest container, which may be empty. Those that can't be read are left out.
     async fn kept_image_volumes(&self, spec: &LaunchSpec) -> Vec<(String, PathBuf)> {
         let Some(folder) = spec.image_volumes.clone().map(VolumeFolder) else { return Vec::new() };
         let listed = self.folder.run(move |_| {
@@ -84,59 +107,56 @@ impl Volumes {
         for (path, name) in in_daemon {
             all.extend(self.directory_in_daemon(&name).await.map(|directory| (path, directory)));
         }
-        for (path, _) in all.iter_mut().filter(|(path, _)| path.is_empty()) {
-            EARLIER_VOLUME.clone_into(path);
-        }
         all
     }
 }
 
 impl Plan {
-    /// `None` if no folder has a database. Blocks.
+    /// The directories of the host that the container gets writable.
+    pub fn sources(&self) -> impl Iterator<Item = &Path> {
+        self.folders.iter().map(|folder| folder.source.as_path())
+    }
+
+    /// `None` if there is nothing to watch. Other containers have the directories in `taken` writable. Blocks.
     ///
     /// # Errors
-    /// The container would start without one of them.
-    pub fn begin(self) -> Result<Option<ServerWatch>, String> {
-        let (mut directories, mut databases, mut refusal) = (Vec::new(), Vec::new(), None);
+    /// The container would start without one of its databases.
+    pub fn begin(mut self, is_job: bool, taken: &[PathBuf]) -> Result<Option<ServerWatch>, String> {
+        let (mut directories, mut databases) = (Vec::new(), Vec::new());
         let searched = owner::act(|| {
-            for (index, folder) in self.folders.iter().enumerate() {
+            for (index, folder) in self.folders.iter_mut().enumerate() {
                 let all = Vec::from_iter(directories_of(&folder.source));
-                let found = all.iter().cloned().filter_map(Database::in_directory);
-                let found = found.map(|database| Existing {
+                let found = Vec::from_iter(all.iter().cloned().filter_map(Database::in_directory));
+                if found.is_empty() && !is_job && taken.contains(&folder.source) {
+                    folder.other_servers = OtherServers::HavePrecedence;
+                }
+                let found = found.into_iter().map(|database| Existing {
                     folder: index,
                     modified: modified(&database.directory),
-                    is_marked: marker::exists(&database.directory),
+                    is_marked: MISSED.exists(&database.directory),
+                    redis_keys: (database.name == REDIS)
+                        .then(|| redis::Keys::of(&database.directory)),
                     database,
                 });
                 // An app that has run without such a `VOLUME` has given it up.
-                databases.extend(found.filter(|it| it.is_marked || folder.path != EARLIER_VOLUME));
+                databases.extend(found.filter(|it| it.is_marked || folder.path.is_some()));
                 directories.extend(all.into_iter().skip(1));
-                refusal = refusal.take().or_else(|| self.ignored_snapshot(folder));
             }
             Ok(())
         });
+        if let Some(why) = databases.iter().find_map(|existing| self.ignored_snapshot(existing)) {
+            return Err(why);
+        }
         let (folders, began) = (self.folders, SystemTime::now());
-        let is_needed = searched.is_ok() && !databases.is_empty();
-        refusal.map_or(
-            Ok(is_needed.then_some(ServerWatch { folders, began, directories, databases })),
-            Err,
-        )
+        let watch = ServerWatch { folders, began, is_job, directories, databases };
+        Ok((searched.is_ok() && !watch.is_over()).then_some(watch))
     }
 
-    /// Redis loads only its log if it is told to keep one, and later overwrites the snapshot.
-    fn ignored_snapshot(&self, folder: &Folder) -> Option<String> {
-        let has = |file: &str| folder.source.join(file).exists();
-        let is_ignored = self.turns_on_redis_log
-            && folder.is_for_database
-            && has("dump.rdb")
-            && !has("appendonly.aof")
-            && !has("appendonlydir");
-        is_ignored.then(|| {
-            format!(
-                "with --appendonly yes, {REDIS} would start without the keys in {}/dump.rdb. Start it without \
-                 that option, run `redis-cli config set appendonly yes` in it, and then add the option",
-                folder.path
-            )
-        })
+    /// If the command line shows that Redis will load the wrong file, it need not start at all.
+    fn ignored_snapshot(&self, existing: &Existing) -> Option<String> {
+        let (folder, directory) = (&self.folders[existing.folder], &existing.database.directory);
+        let is_certain =
+            self.turns_on_redis_log && folder.is_for_database && *directory == folder.source;
+        existing.redis_keys.filter(|_| is_certain)?.why_missed(true, &folder.path_of(directory))
     }
 }

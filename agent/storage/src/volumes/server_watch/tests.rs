@@ -21,29 +21,35 @@ impl Host {
     }
 
     /// Only `data` is at the path of a data directory.
-    fn plan(&self, allows_other_servers: bool) -> Plan {
+    fn plan(&self, other_servers: OtherServers) -> Plan {
         let folders = ["data", "other"].map(|name| Folder {
             source: self.0.path().join(name),
-            path: format!("/{name}"),
+            path: Some(Path::new("/").join(name)),
             is_for_database: name == "data",
-            allows_other_servers,
+            other_servers,
             is_of_image: false,
         });
         Plan { folders: folders.into(), turns_on_redis_log: false }
     }
 
-    fn watch(&self, allows_other_servers: bool) -> ServerWatch {
-        // The clock of files is a few milliseconds behind.
-        let watch = self.plan(allows_other_servers).begin().unwrap().unwrap();
-        std::thread::sleep(Duration::from_millis(20));
+    fn watch(&self, other_servers: OtherServers, is_job: bool) -> ServerWatch {
+        let watch = self.plan(other_servers).begin(is_job, &[]).unwrap().unwrap();
+        let_the_clock_of_files_advance();
         watch
     }
 
     fn start(&self, server: &str, script: &str) -> Finding {
-        let mut watch = self.watch(false);
+        let mut watch = self.watch(OtherServers::StayIfEarlier, false);
         let server = StandIn::start(server, self.0.path(), script);
-        watch.look(server.pid(), false)
+        let finding = watch.look(server.pid());
+        let_the_clock_of_files_advance();
+        finding
     }
+}
+
+/// It is a few milliseconds behind, and has steps.
+fn let_the_clock_of_files_advance() {
+    std::thread::sleep(Duration::from_millis(20));
 }
 
 fn postgres_in(directory: &str) -> String {
@@ -115,9 +121,9 @@ fn jobs_other_programs_and_servers_that_take_no_clients_are_left_alone() {
     assert_eq!(host.start("redis-server", "cd image"), Finding::Undecided);
     assert_eq!(host.start("pgbackrest", "cd image"), Finding::Undecided);
     assert_eq!(host.start("postgres", "cd image; exec 2>/dev/null"), Finding::Undecided);
-    let mut watch = host.watch(false);
+    let mut watch = host.watch(OtherServers::StayIfEarlier, true);
     let job = StandIn::start("postgres", host.0.path(), &postgres_in("image"));
-    assert_eq!(watch.look(job.pid(), true), Finding::Fine);
+    assert_eq!(watch.look(job.pid()), Finding::Fine);
 }
 
 #[test]
@@ -125,14 +131,77 @@ fn of_two_servers_in_one_directory_the_later_one_ends() {
     let host = Host::with("mkdir data/a; touch data/a/dump.rdb");
     let start = || StandIn::start("redis-server", host.0.path(), "cd data/a");
     let (first, second) = (start(), start());
-    assert_eq!(host.watch(false).look(first.pid(), false), Finding::Fine);
-    assert_eq!(host.watch(true).look(second.pid(), false), Finding::Fine);
-    let Finding::Fault(why) = host.watch(false).look(second.pid(), true) else { panic!() };
+    let look = |other_servers, server: &StandIn| host.watch(other_servers, true).look(server.pid());
+    assert_eq!(look(OtherServers::StayIfEarlier, &first), Finding::Fine);
+    assert_eq!(look(OtherServers::AreAllowed, &second), Finding::Fine);
+    let Finding::Fault(why) = look(OtherServers::StayIfEarlier, &second) else { panic!() };
     assert!(
         why.contains(&format!("/data/a, where redis-server (process {})", first.pid())),
         "{why}"
     );
     assert_eq!(host.start("redis-server", "mkdir data/b; cd data/b"), Finding::Fine);
+}
+
+#[test]
+fn a_task_that_joins_another_writer_ends_whenever_both_have_a_server_in_a_new_database() {
+    let host = Host::with("");
+    let begin = |is_job, taken: &str| {
+        host.plan(OtherServers::AreAllowed).begin(is_job, &[host.0.path().join(taken)]).unwrap()
+    };
+    assert!(begin(false, "image").is_none() && begin(true, "data").is_none());
+    let mut watch = begin(false, "data").unwrap();
+    let start = |directory| StandIn::start("postgres", host.0.path(), &postgres_in(directory));
+    let (own, _elsewhere) = (start("data/a"), start("data/b"));
+    assert_eq!(watch.look(own.pid()), Finding::Undecided);
+    let _other = start("data/a");
+    let Finding::Fault(why) = watch.look(own.pid()) else { panic!() };
+    assert!(why.contains("second writer of the database in /data/a"), "{why}");
+}
+
+#[test]
+fn redis_must_load_the_file_that_has_its_latest_keys() {
+    // Each step is what a server does. `!` marks those that have to end.
+    for steps in [
+        "!log !log plain",
+        "plain rewrite log log",
+        "rewrite log+save plain !log plain !log rewrite log",
+        "rewrite log+write !plain !plain log log+save plain",
+        "!log rewrite log+write !plain",
+    ] {
+        let layouts = [
+            ("appendonlydir/appendonly.aof.1.base.rdb", "appendonlydir/appendonly.aof.1.incr.aof"),
+            ("appendonly.aof", "appendonly.aof"),
+        ];
+        for (base, tail) in layouts {
+            let host = Host::with("mkdir data/appendonlydir; touch data/dump.rdb");
+            let open = format!("[ -e {base} ] || touch {base}; exec 3>>{tail}");
+            for (index, step) in steps.split(' ').enumerate() {
+                let script = match step.trim_start_matches('!') {
+                    "plain" => String::new(),
+                    "log" => open.clone(),
+                    "log+write" => format!("{open}; echo key >&3"),
+                    "log+save" => format!("{open}; touch dump.rdb"),
+                    _ => format!("touch new; mv new {base}; {open}; touch dump.rdb"),
+                };
+                let script = format!("cd data; {script}");
+                // A running server rewrites its log long after the watch.
+                let finding = if step == "rewrite" {
+                    drop(StandIn::start("redis-server", host.0.path(), &script));
+                    Finding::Fine
+                } else {
+                    host.start("redis-server", &script)
+                };
+                let has_to_end =
+                    matches!(&finding, Finding::Fault(why) if why.contains("without the keys"));
+                assert_eq!(
+                    has_to_end,
+                    step.starts_with('!'),
+                    "{steps}, step {index}, {base}: {finding:?}"
+                );
+                assert_ne!(finding, Finding::Undecided);
+            }
+        }
+    }
 }
 
 #[test]
@@ -144,13 +213,15 @@ fn redis_does_not_begin_a_log_beside_its_only_snapshot() {
     ];
     for (files, expected) in [
         ("data/dump.rdb", [true, true, false]),
-        ("data/dump.rdb data/appendonlydir", [false; 3]),
+        ("data/dump.rdb data/appendonly.aof", [false; 3]),
         ("other/dump.rdb", [false; 3]),
     ] {
         let host = Host::with(&format!("touch {files}"));
         let is_refused = |command| {
             let turns_on_redis_log = meros_volumes::turns_on_redis_log(command);
-            Plan { turns_on_redis_log, ..host.plan(false) }.begin().is_err()
+            Plan { turns_on_redis_log, ..host.plan(OtherServers::StayIfEarlier) }
+                .begin(false, &[])
+                .is_err()
         };
         assert_eq!(commands.map(is_refused), expected, "{files}");
     }
