@@ -94,6 +94,10 @@ impl Stored {
         Self { enforces, version, namespaces, volumes, trash }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.namespaces.is_empty() && self.volumes.is_empty()
+    }
+
     /// The MiB of removed and replaced volumes, by namespace. What an operator's drain leaves isn't a team's doing.
     /// `sizes` are by the ids of agent and copy.
     fn trash_sizes(&self, sizes: &HashMap<(&str, &str), f64>) -> HashMap<String, f64> {

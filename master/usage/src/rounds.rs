@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use meros_master_core::{Answer, Input, Snapshot};
 use meros_master_term::Term;
+use meros_objects::Table;
 use meros_runtime::spawn::spawn_blocking;
 use meros_runtime::sync::lock;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 
 use super::events::{self, Event};
 use super::handle::Usage;
-use super::quotas::{Cluster, Quotas, Stored};
+use super::quotas::{Cluster, Quotas, Samples, Stored};
 use super::stored;
 use super::survey::Survey;
 
@@ -28,9 +29,27 @@ pub(super) async fn run(term: Arc<Term>, usage: Arc<Usage>) {
     let events = Mutex::default();
     tokio::join!(
         events::collect(&term, &events),
+        send_first_policy(&term, &usage),
         repeat(&term, &usage, &events),
         stored::keep_saving(&usage)
     );
+}
+
+/// The agents of a new cluster enforce its limits before the first survey.
+async fn send_first_policy(term: &Term, usage: &Usage) {
+    if term.objects.catch_up().await.is_err() {
+        return;
+    }
+    let read = |table: &Table| table.enforces_quotas().then(|| Stored::of(table));
+    let (mut stored, mut changes) = term.objects.subscribe(|it| read(&it.table));
+    while stored.is_none() && changes.recv().await.is_ok() {
+        stored = term.objects.read(|it| read(&it.table));
+    }
+    let Some(stored) = stored.filter(Stored::is_empty) else { return };
+    let asked = term.ask(false, |reply| Input::ViewPriorityClasses { reply }).await;
+    let Ok(Answer::PriorityClasses(classes)) = asked else { return };
+    let first = Arc::new(Quotas::survey(&Cluster::default(), &stored, &classes, &Samples::new()));
+    usage.quotas.send_if_modified(|quotas| quotas.is_none() && quotas.replace(first).is_none());
 }
 
 async fn repeat(term: &Arc<Term>, usage: &Arc<Usage>, events: &Mutex<Vec<Event>>) {

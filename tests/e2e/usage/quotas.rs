@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use super::start;
 use crate::app_waiting::check;
-use crate::cluster::AWAY;
+use crate::cluster::{AWAY, Role, Roles};
+use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::{deploy, ids, sleeper, tasks};
 use crate::wait::until;
@@ -102,4 +103,16 @@ async fn a_cluster_only_warns_while_enforcement_is_off_and_otherwise_evicts() {
     assert_eq!(ids(&tasks(&marathon.api, "free").await), without_disk);
     marathon.stop().await;
     roles.stop_allowing(AWAY).await;
+}
+
+#[tokio::test]
+async fn the_agents_of_a_new_cluster_enforce_before_the_first_survey() {
+    let home = Home::new();
+    let line = ["--work-dir", &home.join("master"), "--usage-interval", "10mins"];
+    let master = Role::start(&home, "master", &line).await;
+    let mut roles = Roles { agents: Vec::new(), master, home };
+    roles.agents.push(roles.agent(1, &[]).await);
+    let marker = roles.home.path().join("agent-1/enforces-quotas-v1");
+    until("the agent's copy of the policy", async || std::fs::metadata(&marker)).await;
+    roles.stop().await;
 }
