@@ -270,7 +270,7 @@ impl ImageVolumes {
             let Some(path) = self.withdraw(&path, kept_for) else { continue };
             match delete(&path, runtimes).await {
                 Ok(()) => drop(lock(&self.folders).idle_since.remove(&path)),
-                // The daemon refuses while it keeps an ended container that had the volume.
+                // The daemon refuses while it keeps an ended container that had the volume, or the trash's disk is full.
                 Err(reason) => debug!(reason, ?path, "volumes of an image are deleted later"),
             }
         }

@@ -1,8 +1,8 @@
 //! Data outside named volumes on its way into the cluster's trash.
 //!
 //! Removing an app gives up its persistent volumes and its image's, and a user seldom means that. Other frameworks ask
-//! for nothing else with `DESTROY`, so their data is deleted. A directory waits here as
-//! `volumes/.removed/ID#ROLE#NAME`. All functions block.
+//! for nothing else with `DESTROY`, so their data is deleted. A directory waits as `removed/ID#ROLE#NAME` in
+//! the folder of the cluster's volumes, which may be a disk of its own. All functions block.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,6 @@ use meros_runtime::private;
 
 use crate::work_dir;
 
-const FOLDER: &str = "volumes/.removed";
 const NAME_CHARS_MAX: usize = 100;
 
 /// A directory that waits.
@@ -53,11 +52,19 @@ pub fn take(work_dir: &Path, role: &str, name: &str, directory: &Path) -> io::Re
     if is_empty || device(directory)? != of_trash {
         return Ok(false);
     }
-    let (folder, id) = (work_dir.join(FOLDER), uuid::Uuid::new_v4().simple());
+    let (folder, id) = (folder_in(work_dir), uuid::Uuid::new_v4().simple());
     private::make_folder(&folder)?;
     let role = plain(role.split('/').next().unwrap_or_default());
     let place = folder.join(format!("{id}#{role}#{}", plain(name)));
     meros_images::owner::act(|| fs::rename(directory, &place)).map(|()| true)
+}
+
+/// Where a copy of `directory` can be made for [`take`]. A further attempt gets the same place.
+///
+/// # Errors
+/// What the system said.
+pub fn place_for_copy(work_dir: &Path, directory: &Path) -> io::Result<PathBuf> {
+    Ok(folder_in(work_dir).join(format!("copy-{}", fs::metadata(directory)?.ino())))
 }
 
 pub fn waiting(work_dir: &Path) -> Vec<RemovedVolume> {
@@ -67,7 +74,11 @@ pub fn waiting(work_dir: &Path) -> Vec<RemovedVolume> {
         let [id, role, name] = [id, role, name].map(str::to_owned);
         Some(RemovedVolume { id, role, name, path: entry.path() })
     };
-    fs::read_dir(work_dir.join(FOLDER)).into_iter().flatten().flatten().filter_map(read).collect()
+    fs::read_dir(folder_in(work_dir)).into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+fn folder_in(work_dir: &Path) -> PathBuf {
+    work_dir.join(work_dir::VOLUMES).join("removed")
 }
 
 fn plain(text: &str) -> String {

@@ -8,7 +8,7 @@ use meros_agent_base::sandbox::look::aside;
 use meros_agent_base::sandbox::removed_volumes;
 use meros_agent_containers::runtimes::Runtimes;
 use meros_archive::changes::{Mirror, Tree};
-use meros_images::{VolumeFolder, tree};
+use meros_images::{VolumeFolder, owner, tree};
 use meros_plugin_api::daemon_volumes::{DaemonVolume, DaemonVolumes};
 use meros_proto::containers::RuntimeKind;
 use meros_runtime::private;
@@ -16,13 +16,17 @@ use tracing::warn;
 
 use crate::limits::host;
 
-/// The directory in which the copy of a daemon's volume is made.
-const COPY: &str = "copy";
-
 /// Moves the directories of a folder that had to last towards the trash. Blocks.
 fn discard(folder: &VolumeFolder) -> io::Result<()> {
+    if folder.trash_name().is_none() {
+        return Ok(());
+    }
     for (mount_point, directory) in folder.directories()? {
-        move_to_trash(folder, &mount_point, &directory)?;
+        // The named volumes, which have the trash, may be on a disk of their own.
+        if !move_to_trash(folder, &mount_point, &directory)? {
+            copy_to_trash(folder, &mount_point, &directory)?;
+            tree::remove(&directory)?;
+        }
     }
     Ok(())
 }
@@ -72,52 +76,67 @@ async fn save_from_daemon(
     };
     let (folder, name) = (folder.clone(), name.to_owned());
     let copy = move || {
-        let copied = copy_to_trash(&folder, &name, &directory);
-        if let Err(error) = &copied {
-            warn!(%error, name, "a volume can't go to the trash, and stays in the Docker daemon");
+        // The daemon keeps a volume for as long as an ended container has it, so this is repeated.
+        let saved = folder.0.join(&name).with_extension("saved");
+        if saved.try_exists()? {
+            return Ok(true);
         }
-        tree::remove(&folder.0.join(COPY))?;
-        match copied {
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(false),
-            copied => copied.map(|()| true),
+        // No rename leads out of a daemon's folder, which is often a mount of its own.
+        match copy_to_trash(&folder, &folder.path_of_docker_volume(&name), &directory) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                warn!(%error, name, "a volume can't go to the trash, and stays in the Docker daemon");
+                Ok(false)
+            }
+            copied => copied.and_then(|()| File::create(saved)).map(|_| true),
         }
     };
     blocking(copy).await
 }
 
-/// No rename leads out of a daemon's folder, which is often a mount of its own.
-fn copy_to_trash(folder: &VolumeFolder, name: &str, directory: &Path) -> io::Result<()> {
-    let (copy, saved) = (folder.0.join(COPY), folder.0.join(name).with_extension("saved"));
-    // The daemon keeps a volume for as long as an ended container has it, so this is repeated.
-    if saved.try_exists()? || directory.read_dir()?.next().is_none() {
+fn copy_to_trash(folder: &VolumeFolder, mount_point: &str, directory: &Path) -> io::Result<()> {
+    if owner::act(|| Ok(directory.read_dir()?.next().is_none()))? {
         return Ok(());
     }
+    let copy = removed_volumes::place_for_copy(work_dir_of(folder), directory)?;
     let open = |path: &Path| {
-        let top = folder.0.clone();
-        let is_short = move || host::disk(&top).is_some_and(|(_, disk)| disk.is_short());
+        let copy = copy.clone();
+        let is_short = move || host::disk(&copy).is_some_and(|(_, disk)| disk.is_short());
         let enter = |work: &mut dyn FnMut()| {
-            work();
-            Ok(())
+            owner::act(|| {
+                work();
+                Ok(())
+            })
         };
         Tree::open(path, enter, Box::new(is_short))
     };
-    private::make_folder(&copy)?;
-    Mirror::new(open(directory)?, open(&copy)?).copy_round()?;
-    rustix::fs::syncfs(File::open(&copy)?)?;
-    match move_to_trash(folder, &folder.path_of_docker_volume(name), &copy)? {
-        true => File::create(saved).map(drop),
-        false => Err(io::ErrorKind::CrossesDevices.into()),
-    }
+    let fill = || {
+        private::make_folder(&copy)?;
+        let on_its_disk = File::open(&copy)?;
+        Mirror::new(open(directory)?, open(&copy)?).copy_round()?;
+        rustix::fs::syncfs(on_its_disk)?;
+        match move_to_trash(folder, mount_point, &copy)? {
+            true => Ok(()),
+            false => Err(io::Error::other("its copy can't be moved to the trash")),
+        }
+    };
+    tree::remove(&copy)?;
+    fill().and(tree::remove(&copy))
+}
+
+fn work_dir_of(folder: &VolumeFolder) -> &Path {
+    folder.0.ancestors().nth(2).unwrap_or(&folder.0)
 }
 
 /// Returns whether `directory` was moved. A label ends with its task's name.
 fn move_to_trash(folder: &VolumeFolder, mount_point: &str, directory: &Path) -> io::Result<bool> {
-    let (Some((role, label)), Some(work_dir)) = (folder.trash_name(), folder.0.ancestors().nth(2))
-    else {
-        return Ok(false);
-    };
+    let Some((role, label)) = folder.trash_name() else { return Ok(false) };
     let task = label.rsplit(' ').next().unwrap_or_default();
-    removed_volumes::take(work_dir, &role, &format!("image-{task}-{mount_point}"), directory)
+    removed_volumes::take(
+        work_dir_of(folder),
+        &role,
+        &format!("image-{task}-{mount_point}"),
+        directory,
+    )
 }
 
 async fn blocking<T: Send + 'static>(
@@ -171,6 +190,19 @@ mod tests {
             let copies = |name| trash.iter().filter(|it| it.path.join(name).exists()).count();
             assert_eq!(names.map(copies), [1, 1]);
         }
+    }
+
+    #[test]
+    fn volumes_reach_a_trash_on_another_disk() {
+        let (work_dir, disk) =
+            (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
+        std::os::unix::fs::symlink(disk.path(), work_dir.path().join(work_dir::VOLUMES)).unwrap();
+        let folder = VolumeFolder(work_dir.path().join(work_dir::IMAGE_VOLUMES).join("folder"));
+        fs::create_dir_all(folder.0.join("0a/data/orders")).unwrap();
+        folder.set_trash_name("shop", "instance 1 db").unwrap();
+        discard(&folder).unwrap();
+        let [removed] = &removed_volumes::waiting(work_dir.path())[..] else { panic!("one waits") };
+        assert!(removed.path.join("orders").exists());
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! | `volumes/ID/history-v1.json` | where a directory comes from: see [`copies`](super::copies) |
 //! | `notes-v1/ID.json` | the same for a volume with a driver |
 //! | `volumes/ID/data` | the files of a volume that is a directory. Without a record, they are never mounted |
+//! | `removed` | what [waits](meros_agent_base::sandbox::removed_volumes) to become a copy in the trash |
 //! | `mounts/ID` | a mount point, or a folder with those of a CSI driver. Nothing here is ever removed with its contents |
 //! | `containers/CONTAINER.json` | the container's [`Mount`]s |
 
