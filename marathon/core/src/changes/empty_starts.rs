@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::volumes::location::keeps_place;
 use super::volumes::state::hidden_paths;
 use crate::apps::RunSpec;
 use crate::deployment::Plan;
@@ -27,6 +28,10 @@ impl Marathon {
                 found.push(EmptyStart::RemovedState { app: app.clone() });
             }
             let (Some(old), Some(new)) = (&change.before, &change.after) else { continue };
+            // After a restore, `old` may not be what runs.
+            if self.strays.holds(app) && !new.is_stateless() {
+                continue;
+            }
             if old.revision() != new.revision() || new.instances == 0 {
                 let lost = self.instances.of(app).filter_map(|it| lost_files(self, it, old, new));
                 found.extend(lost.min());
@@ -103,7 +108,8 @@ impl Marathon {
             let (app, volume) = (new.id.clone(), mount.volume.clone());
             let is_database = self.database_in(old, &volume).is_some();
             if has_volume(&after, mount) {
-                let has_moved = looks_elsewhere || !after.contains(mount);
+                let has_moved =
+                    (looks_elsewhere || !after.contains(mount)) && !keeps_place(self, old, new);
                 return (is_database && has_moved)
                     .then_some(EmptyStart::MovedDatabase { app, volume });
             }

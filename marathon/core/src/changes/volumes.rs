@@ -2,7 +2,7 @@
 
 mod databases;
 mod layouts;
-mod location;
+pub(super) mod location;
 pub(super) mod state;
 
 use meros_proto::ids::AgentId;
@@ -25,7 +25,10 @@ impl Marathon {
             let left_behind = old.and_then(|old| self.volume_left_behind(old, new));
             let faults = [
                 ("/role", left_behind.map(|why| format!("can't be changed yet: {why}"))),
-                ("/instances", self.second_writer(root, old, new)),
+                (
+                    if new.instances_max() > 1 { "/instances" } else { "/" },
+                    self.second_writer(root, old, new),
+                ),
                 ("/", old.and_then(|old| self.other_volume_in_update(old, new))),
                 ("/", old.and_then(|old| self.renamed_database(old, new))),
                 ("/", old.map_or_else(|| renumbered_volume(self, new), |_| None)),

@@ -336,7 +336,10 @@ fn the_same_program_keeps_the_place_of_its_database_in_the_volume() {
         world.deploy(&[database(old)]);
         let result = world.put(database(new));
         assert_eq!(result.is_err(), is_refused, "{old:?} {new:?}: {result:?}");
-        assert!(!is_refused || refusal(result).contains("without the files of its database"));
+        match is_refused {
+            true => assert!(refusal(result).contains("without the files of its database")),
+            false => assert_eq!(result.unwrap().empty_starts, [], "{old:?} {new:?}"),
+        }
         world.run_until_deployed();
         world.change(scale("/db", 0), false).unwrap();
         world.run_until_deployed();

@@ -42,6 +42,14 @@ pub(super) fn next_directory(
     named.or(usual).or_else(|| usual_directory(marathon, new)).or(by_default)
 }
 
+/// Whether `new` looks for the database of `old` at the same place of the same mount.
+pub(crate) fn keeps_place(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> bool {
+    directory_of(marathon, old).is_some_and(|directory| {
+        next_directory(marathon, old, new, &directory)
+            .is_some_and(|next| place(&new.stores(), &next) == place(&old.stores(), &directory))
+    })
+}
+
 /// The innermost mount or `VOLUME` that is known as a data directory.
 fn usual_directory(marathon: &Marathon, spec: &RunSpec) -> Option<PathBuf> {
     let mounts = spec.stores().into_iter().map(|store| store.path);
