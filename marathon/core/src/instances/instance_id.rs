@@ -59,6 +59,11 @@ impl InstanceId {
         Self::parse(container.rsplit_once('.')?.0)
     }
 
+    /// Which launch of its instance a task is.
+    pub(crate) fn incarnation_of(task: &TaskId) -> Option<u32> {
+        task.as_str().rsplit('.').next()?.parse().ok()
+    }
+
     /// The task of its `incarnation`th launch, counted from 1.
     pub fn task(&self, incarnation: u32) -> TaskId {
         self.container_task("_app", incarnation)

@@ -117,7 +117,8 @@ pub(super) fn forget(marathon: &mut Marathon, id: &InstanceId, task: &TaskId, ou
     let spared = marathon.strays.spared.get_mut(id.app());
     if spared.and_then(|spared| spared.tasks.remove(task)).is_some()
         && let Some(instance) = marathon.instances.get(id).filter(|it| it.task.is_none())
-        && let Some(incarnation) = number_of(task).filter(|number| *number > instance.incarnation)
+        && let Some(incarnation) =
+            InstanceId::incarnation_of(task).filter(|number| *number > instance.incarnation)
     {
         let mut later = Instance { incarnation, ..Instance::clone(instance) };
         later.image_home.iter_mut().for_each(|home| home.last = incarnation);
@@ -160,12 +161,8 @@ fn discard_files(marathon: &mut Marathon, task: &TaskId, agent: Option<&AgentId>
 fn has_newer_state(marathon: &Marathon, task: &TaskId) -> bool {
     let instance = InstanceId::of_task(task.as_str()).and_then(|id| marathon.instances.get(&id));
     instance.is_some_and(|instance| {
-        instance.has_state() && number_of(task) > Some(instance.incarnation)
+        instance.has_state() && InstanceId::incarnation_of(task) > Some(instance.incarnation)
     })
-}
-
-fn number_of(task: &TaskId) -> Option<u32> {
-    task.as_str().rsplit('.').next()?.parse().ok()
 }
 
 fn is_paused(marathon: &Marathon) -> bool {

@@ -198,12 +198,7 @@ impl Marathon {
         }
         let coverage = self.vacancies.0.get(&spec.id);
         let delayed_until = coverage.and_then(|it| it.delays.end(&open.offer.agent.id, spec));
-        if delayed_until > Some(now.mono)
-            || !self.may_use(open)
-            || self.waits_for_secret(now, spec)
-            || self.waits_for_route(spec)
-            || self.strays.holds(&spec.id)
-        {
+        if delayed_until > Some(now.mono) || !self.may_use(open) || self.is_blocked(now, spec) {
             return Some(Cause::Awaited);
         }
         // An agent that has lost its instance keeps that one's space in the store.

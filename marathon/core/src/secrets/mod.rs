@@ -156,17 +156,17 @@ impl Marathon {
         calls.into_iter().filter(|_| is_up).for_each(|call| out.effect(Effect::Call(call)));
     }
 
-    /// Whether instances of `spec` must not be launched now: during its back-off, or while it lacks a secret or its route.
+    /// Whether instances of `spec` must not be launched now: during its back-off, or while it is blocked.
     pub(crate) fn is_held_back(&self, now: Now, spec: &RunSpec) -> bool {
-        self.queue.delays().holds(now.mono, spec)
-            || self.waits_for_secret(now, spec)
-            || self.waits_for_route(spec)
-            || self.strays.holds(&spec.id)
+        self.queue.delays().holds(now.mono, spec) || self.is_blocked(now, spec)
     }
 
-    pub(crate) fn waits_for_secret(&self, now: Now, spec: &RunSpec) -> bool {
+    /// Whether `spec` lacks a secret or its route, or a spared task runs in its place.
+    pub(crate) fn is_blocked(&self, now: Now, spec: &RunSpec) -> bool {
         self.absent_secret(spec).is_some()
             || self.secrets.refusal(spec).is_some_and(|it| now.mono < it.retry_at)
+            || self.waits_for_route(spec)
+            || self.strays.holds(&spec.id)
     }
 
     /// Why `spec` lacks a secret, as far as is known.
