@@ -29,10 +29,12 @@ pub enum ErrorCode {
     HasReservation,
     /// Another job depends on the job.
     HasDependents,
+    /// Marathon runs as many deployments as it may.
+    TooManyDeployments,
 }
 
 impl ErrorCode {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::NoLeader,
         Self::LeaderSilent,
         Self::TlsRequired,
@@ -43,6 +45,7 @@ impl ErrorCode {
         Self::HasOutsideMembers,
         Self::HasReservation,
         Self::HasDependents,
+        Self::TooManyDeployments,
     ];
 
     /// As it is in the header.
@@ -58,6 +61,7 @@ impl ErrorCode {
             Self::HasOutsideMembers => "has-outside-members",
             Self::HasReservation => "has-reservation",
             Self::HasDependents => "has-dependents",
+            Self::TooManyDeployments => "too-many-deployments",
         }
     }
 

@@ -12,6 +12,7 @@ use meros_marathon_core::view::View;
 use meros_marathon_core::volumes::Adoption;
 use meros_plugin_api::authz::Action;
 use meros_proto::caller::Caller;
+use meros_proto::error_code::ErrorCode;
 use meros_proto::ids::AgentId;
 use meros_runtime::inbox::{Inbox, Refused};
 use meros_service::http::ApiError;
@@ -244,7 +245,9 @@ pub(crate) fn refused(error: ChangeError) -> ApiError {
             ApiError::Body(StatusCode::CONFLICT, json!({"message": message, "deployments": ids}))
         }
         ChangeError::Unclaimed(_) => ApiError::Message(StatusCode::SERVICE_UNAVAILABLE, message),
-        ChangeError::TooManyDeployments(_) => ApiError::Message(StatusCode::FORBIDDEN, message),
+        ChangeError::TooManyDeployments(_) => {
+            ApiError::Named(StatusCode::FORBIDDEN, ErrorCode::TooManyDeployments, message)
+        }
         ChangeError::Invalid(violations) => {
             let mut faults = Faults::default();
             for violation in violations {

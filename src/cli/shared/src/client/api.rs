@@ -474,6 +474,9 @@ impl Api {
                      /etc/meros/agent.env, which is safe only while the agent listens on loopback",
                 ))
             }
+            StatusCode::FORBIDDEN if code == Some(ErrorCode::TooManyDeployments) => {
+                Err(self.rejected(&answer).hint("`meros deployment list` shows them"))
+            }
             StatusCode::FORBIDDEN if self.credential.is_none() => Err(self
                 .rejected(&answer)
                 .hint(format!("authenticate by {CREDENTIAL}=PRINCIPAL:SECRET in the environment"))),
