@@ -4,13 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use meros_sdk::http::{HttpClient, Limits};
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::http::list;
 use crate::member::Member;
 use crate::nemesis::Group;
 use crate::network::Network;
-use crate::wait::until;
 
 const MASTERS: usize = 3;
 const AGENTS: usize = 5;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use meros_test_kit::until;
 use serde_json::Value;
 
 use crate::folder::Folder;
@@ -12,7 +13,6 @@ use crate::leftovers::processes_of_task;
 use crate::marathon::{ids, running};
 use crate::member::Member;
 use crate::nemesis::Fault;
-use crate::wait::until;
 
 /// The command line, with the addresses of all hosts and no ports.
 struct Cli(String);

@@ -12,8 +12,6 @@ mod http;
 mod leftovers;
 #[path = "../e2e/marathon.rs"]
 mod marathon;
-#[path = "../e2e/wait.rs"]
-mod wait;
 
 mod folder;
 mod network;

@@ -84,7 +84,7 @@ impl Member {
     /// The token for `role` that `meros master tokens` prints.
     pub(crate) async fn token(&self, role: &str) -> String {
         let begin = format!("meros {role} --join ");
-        crate::wait::until(&begin, async || {
+        meros_test_kit::until(&begin, async || {
             let mut command = self.host.command(env!("CARGO_BIN_EXE_meros"));
             let asked = command.args(["master", "tokens", "--master", &self.host.address]).output();
             let said = String::from_utf8(asked.expect("nsenter is there").stdout).expect("text");

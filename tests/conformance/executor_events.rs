@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::hosted::{Hosted, lasting};
 use crate::http::{list, text};
 use crate::rule::{capabilities, rule, with};
-use crate::wait::until;
 
 #[tokio::test]
 async fn an_executors_environment_identifies_it_and_its_agent() {

@@ -1,12 +1,12 @@
 //! A custom executor on an agent. Its process only waits; the test makes its calls.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::executor::Caller;
 use crate::http::{Api, text};
 use crate::rule::{Client, framework, scalar, task, with};
 use crate::scheduler::Scheduler;
-use crate::wait::until;
 
 /// A scheduler and the executor that it launched.
 pub(crate) struct Hosted {

@@ -24,8 +24,6 @@ mod process;
 mod raw_http;
 #[path = "../e2e/scheduler.rs"]
 mod scheduler;
-#[path = "../e2e/wait.rs"]
-mod wait;
 
 mod contract;
 mod counted;

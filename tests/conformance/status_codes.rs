@@ -1,11 +1,11 @@
 //! HTTP status codes of the scheduler API.
 
 use meros_proto::wire::Encoding;
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::raw_http::{exchange, header};
 use crate::rule::{rule, subscription};
-use crate::wait::until;
 
 #[tokio::test]
 async fn only_post_is_allowed() {

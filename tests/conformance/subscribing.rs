@@ -1,11 +1,11 @@
 //! SUBSCRIBE, and the end of a stream.
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::http::text;
 use crate::rule::{capabilities, rule, subscription};
 use crate::scheduler::resubscription;
-use crate::wait::until;
 
 #[tokio::test]
 async fn a_new_framework_gets_its_id_and_a_heartbeat_at_once() {

@@ -1,11 +1,11 @@
 //! Checks that the agent runs for tasks: COMMAND, MESOS_*, and checks without consequences.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
 use crate::http::text;
 use crate::marathon::{deploy, healthy, ids, incarnation, running, server, sleeper, tasks};
-use crate::wait::until;
 
 /// Runs a check every second from the start of the task.
 fn each_second(mut check: Value) -> Value {

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -12,7 +13,6 @@ use crate::app_waiting::check;
 use crate::cluster::{AWAY, Dev, Role, Roles, registered, subscribed};
 use crate::marathon::{deploy, healthy, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 #[tokio::test]
 async fn containers_are_launched_and_ended_and_an_ended_task_s_sandbox_is_read() {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use meros_test_kit::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use crate::http::{list, text};
 use crate::leftovers::processes_of_task;
 use crate::marathon::{deploy, deployed, ids, running, sleeper};
 use crate::scheduler::{Scheduler, user};
-use crate::wait::until;
 
 /// Kills the first agent. Returns its port, which is needed to restart it.
 pub(crate) async fn kill_agent(roles: &mut Roles) -> String {

@@ -1,11 +1,12 @@
 //! `why`, `logs` and `exec` with the names of containers, masters and objects, and restarts and ages in lists.
 
+use meros_test_kit::until;
+
 use crate::app_waiting::check;
 use crate::cluster::Dev;
 use crate::http::text;
 use crate::marathon::{deploy, sleeper};
 use crate::process::Ended;
-use crate::wait::until;
 
 /// The cluster has no batch framework, and `why` must not ask one at the default address.
 async fn shell(dev: &Dev, line: &str) -> Ended {

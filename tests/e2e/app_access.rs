@@ -2,11 +2,11 @@
 
 use meros_sdk::driver::Credential;
 use meros_sdk::http::{HttpClient, Method};
+use meros_test_kit::within_patience;
 use serde_json::{Value, json};
 
 use crate::cluster::{Roles, subscribed};
 use crate::marathon::sleeper;
-use crate::wait::within_patience;
 
 #[tokio::test]
 async fn a_team_sees_and_changes_only_its_group_and_attempts_are_logged() {

@@ -2,6 +2,7 @@
 //!
 //! `MEROS_TEST_DOCKER` is the socket of a daemon with the image `busybox`; `tests/docker/daemon` starts one.
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::{Dev, Role, Roles};
@@ -9,7 +10,6 @@ use crate::home::Home;
 use crate::http::{Api, text};
 use crate::marathon::running;
 use crate::process::Process;
-use crate::wait::until;
 
 #[tokio::test]
 async fn dev_refuses_an_image_on_a_host_without_docker_and_namespaces() {
@@ -153,7 +153,7 @@ async fn a_port_is_forwarded_to_a_server_with_one_socket_for_both_families() {
 async fn served(dev: &Dev) -> String {
     let task = running(&dev.marathon, "web", 1).await.remove(0);
     let address = format!("http://{}:{}", text(&task["host"]), task["ports"][0]);
-    let answer = crate::wait::until("an answer of httpd", async || {
+    let answer = meros_test_kit::until("an answer of httpd", async || {
         let answer = meros_sdk::http::HttpClient::new().get(&address).await;
         answer.map_err(|error| error.to_string())
     });
@@ -296,7 +296,7 @@ async fn a_mistyped_tag_stops_no_instance() {
     // Nothing listens at this registry.
     let wrong = json!({"container": {"docker": {"image": "127.0.0.1:1/busybox:typo"}}});
     dev.marathon.put("/v2/apps/db", &wrong).await;
-    crate::wait::until("the error", async || {
+    meros_test_kit::until("the error", async || {
         let why = dev.verb(&["app", "why", "/db"]).await.stdout;
         why.find("Failed to pull the image '127.0.0.1:1/busybox:typo'").ok_or(why)
     })

@@ -2,6 +2,7 @@
 
 use meros_proto::wire::Encoding;
 use meros_sdk::http::HttpClient;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::app_waiting::check;
@@ -12,7 +13,6 @@ use crate::http::{list, text};
 use crate::jobs::samples::Samples;
 use crate::marathon::{deploy, deployed, ids, running, server, sleeper, tasks};
 use crate::process::Process;
-use crate::wait::until;
 
 const POD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/pod.json");
 

@@ -3,11 +3,11 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
 use crate::marathon::deploy;
-use crate::wait::until;
 
 /// A cluster, and a folder with the file `file` that all users may change.
 async fn start() -> Option<(Dev, String)> {

@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::app_waiting::check;
 use crate::cluster::Roles;
 use crate::http::{list, text};
 use crate::marathon::deploy;
-use crate::wait::until;
 
 /// Copies its number of starts to a file of the host.
 fn app(roles: &Roles, name: &str, path: &str, instances: u32) -> Value {

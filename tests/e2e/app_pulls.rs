@@ -5,13 +5,13 @@ use std::net::{TcpListener, TcpStream};
 
 use meros_images::Digest;
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::Dev;
 use crate::home::Home;
 use crate::http::Api;
 use crate::process::Process;
-use crate::wait::until;
 
 /// `ann:new`
 const LOGIN: &str = "YW5uOm5ldw==";

@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::app_options::shell;
 use crate::app_waiting::check;
 use crate::cluster::Dev;
-use crate::wait::until;
 
 async fn until_shown(dev: &Dev, line: &str, part: &str) {
     until(part, async || {

@@ -1,5 +1,6 @@
 //! From options, fields and marathon-lb's labels to the `route` objects of apps and pods.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::app_options::shell;
@@ -7,7 +8,6 @@ use crate::app_waiting::check;
 use crate::cluster::Dev;
 use crate::http::list;
 use crate::marathon::{ids, running, tasks};
-use crate::wait::until;
 
 /// Runs a line that must end with `code` and say `words`.
 pub(crate) async fn says(dev: &Dev, line: &str, code: i32, words: &[&str]) {

@@ -1,12 +1,12 @@
 //! `meros app run` and `meros app update`: apps from the command line alone.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
 use crate::http::text;
 use crate::marathon::{ids, running};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 #[track_caller]
 fn succeeded(ended: &Ended) -> &str {

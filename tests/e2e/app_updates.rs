@@ -1,5 +1,6 @@
 //! `meros app update` of pods and groups, and `meros app run` in groups and namespaces.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::app_options::shell;
@@ -8,7 +9,6 @@ use crate::app_waiting::check;
 use crate::cluster::Dev;
 use crate::http::{list, text};
 use crate::marathon::{deploy, deployed, ids, sleeper, tasks};
-use crate::wait::until;
 
 async fn meros(dev: &Dev, line: &str, code: i32, words: &[&str]) {
     check(&shell(dev, &format!("meros {line}")).await, code, words);

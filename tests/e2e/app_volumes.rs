@@ -1,5 +1,6 @@
 //! Apps, pods, jobs and Compose with volumes of the cluster. Their images need what [`crate::compose`] needs.
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -10,7 +11,6 @@ use crate::compose::home_with_busybox;
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, deployed, running};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 const COUNT_STARTS: &str = "printf x >> /data/starts; exec sleep 600";
 /// The default port of the batch framework may be another cluster's.

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::Dev;
 use crate::http::{list, text};
 use crate::leftovers::processes_of_task;
 use crate::marathon::{deploy, deployed, ids, incarnation, running, sleeper, tasks};
-use crate::wait::until;
 
 /// The instances to which tasks belong.
 fn instances(tasks: &[String]) -> BTreeSet<String> {

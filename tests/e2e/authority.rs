@@ -3,13 +3,13 @@
 
 use std::fs;
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::{AWAY, RECOVERY_TIMEOUT, Role, registered};
 use crate::home::Home;
 use crate::masters::{CHANGING, Masters, leader, three};
 use crate::process::Process;
-use crate::wait::until;
 
 /// The certificates in a host's file: its own and the authority's.
 fn certificates(home: &Home, host: &str) -> Vec<String> {

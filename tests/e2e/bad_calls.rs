@@ -1,5 +1,6 @@
 //! The master's answers to invalid scheduler calls, checked in the same order as in Mesos.
 
+use meros_test_kit::{until, within_patience};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -7,7 +8,6 @@ use tokio::net::TcpStream;
 use crate::cluster::Roles;
 use crate::raw_http::{exchange, header};
 use crate::scheduler::{Scheduler, Stream, post, resubscription, user};
-use crate::wait::{until, within_patience};
 
 const JSON: &str = "Content-Type: application/json\r\n";
 

@@ -11,6 +11,7 @@ use meros_runtime::tls::identity::Identity;
 use meros_runtime::tls::token::Invitation;
 use meros_runtime::tls::{Party, enrol};
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use warp::http::Request;
@@ -20,7 +21,6 @@ use crate::home::Home;
 use crate::http::{Api, text};
 use crate::marathon::{deploy, deployed, sleeper};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 /// A master, with expiring tokens for servers and agents.
 pub(crate) async fn master(home: &Home, more: &[&str]) -> (Role, [String; 2]) {

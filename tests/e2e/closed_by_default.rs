@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::{deploy, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 const VERBS: [&str; 3] = ["master", "agent", "marathon"];
 

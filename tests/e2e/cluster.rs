@@ -1,13 +1,13 @@
 //! Clusters for tests: `meros dev`, or separate roles.
 
 use meros_sdk::http::HttpClient;
+use meros_test_kit::until;
 use rustix::process::Signal;
 
 use crate::home::Home;
 use crate::http::{Api, list};
 use crate::leftovers::cgroups_of;
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 /// Warnings that depend on the host and that a healthy cluster may log: limits that can't be
 /// enforced here. All processes get the registry of the tests, which only agents read.

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::Write;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::app_waiting::check;
@@ -10,7 +11,6 @@ use crate::cluster::{Dev, Role};
 use crate::home::Home;
 use crate::http::{Api, text};
 use crate::process::Process;
-use crate::wait::until;
 
 #[tokio::test]
 async fn executors_are_listed_and_a_job_s_killed_task_is_replaced() {

@@ -3,6 +3,7 @@
 
 use std::process::Command;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::app_docker::with_docker;
@@ -10,7 +11,6 @@ use crate::cluster::Dev;
 use crate::home::Home;
 use crate::marathon::{deploy, ids, running, sleeper};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/compose.yaml");
 

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
@@ -10,7 +11,6 @@ use crate::home::Home;
 use crate::http::Api;
 use crate::marathon::{ids, running};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 struct Project {
     dev: Dev,

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use meros_sdk::http::Method;
 use meros_sdk::state::{Masters, Transaction};
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -17,7 +18,6 @@ use crate::marathon::{deploy, sleeper};
 use crate::masters::{leader, three};
 use crate::process::Process;
 use crate::state::store;
-use crate::wait::until;
 
 const WRITTEN: &str = "sleep 9999";
 const CHANGED: &str = "sleep 1999";

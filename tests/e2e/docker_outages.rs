@@ -2,6 +2,7 @@
 //!
 //! The agent reaches the daemon of `MEROS_TEST_DOCKER` through a socket of the test's own, which the test closes.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::{JoinHandle, JoinSet};
@@ -11,7 +12,6 @@ use crate::cluster::{AWAY, RECOVERY_TIMEOUT, Role, Roles, registered, subscribed
 use crate::http::text;
 use crate::marathon::{deploy, healthy, ids, running, sleeper, tasks};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 struct Cluster {
     roles: Roles,

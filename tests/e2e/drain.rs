@@ -1,12 +1,12 @@
 //! Operators drain agents, deactivate them, or mark them gone.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::{AWAY, Dev, Role, Roles, registered};
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, running, sleeper};
 use crate::scheduler::{Scheduler, user};
-use crate::wait::until;
 
 /// Sends an operator API call about an agent.
 async fn order(master: &Api, kind: &str, agent: &str, more: Value) -> (u16, String) {

@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use meros_proto::json;
 use meros_proto::v1::executor::{Call, Event};
 use meros_proto::wire::Encoding;
+use meros_test_kit::within_patience;
 use prost::Message;
 use serde_json::{Value, json};
 
 use crate::raw_http::{Raw, Records, exchange, header, status};
-use crate::wait::within_patience;
 
 /// The identity and encoding of an executor.
 #[derive(Debug, Clone)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use meros_sdk::http::Method;
+use meros_test_kit::{until, within_patience};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -12,7 +13,6 @@ use crate::cluster::Roles;
 use crate::executor::Executor;
 use crate::http::{list, text};
 use crate::scheduler::Scheduler;
-use crate::wait::{until, within_patience};
 
 fn resources(cpus: f64, mem: f64) -> Value {
     let scalar = |name: &str, value: f64| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});

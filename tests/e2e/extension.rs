@@ -3,13 +3,13 @@
 use meros_proto::extension::{self, Feature, call, event::Message};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::{Role, Roles, registered};
 use crate::home::Home;
 use crate::http::{list, text};
 use crate::scheduler::{Scheduler, user};
-use crate::wait::until;
 
 fn opted_in(features: &str) -> Value {
     let labels = json!({"labels": [{"key": "MEROS_EXTENSIONS", "value": features}]});

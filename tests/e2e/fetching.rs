@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use meros_test_kit::until;
 use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
@@ -10,7 +11,6 @@ use tokio::time::timeout;
 
 use crate::cluster::Dev;
 use crate::marathon::{deploy, sleeper};
-use crate::wait::until;
 
 #[tokio::test]
 async fn fetched_files_are_in_the_sandbox() {

@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
+use meros_test_kit::within_patience;
 use rustix::process::Pid;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::cluster::Roles;
-use crate::wait::within_patience;
 
 /// Sends `begin`, and then `more` repeatedly until the server closes the connection. Returns the
 /// number of bytes sent and the answer.

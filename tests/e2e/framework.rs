@@ -6,6 +6,7 @@ use std::process::Command;
 use meros_proto::recordio;
 use meros_proto::wire::Encoding;
 use meros_sdk::http::Method;
+use meros_test_kit::{until, within_patience};
 use serde_json::{Value, json};
 
 use crate::cluster::Roles;
@@ -13,7 +14,6 @@ use crate::http::{list, text};
 use crate::leftovers::processes_of_framework;
 use crate::raw_http::exchange;
 use crate::scheduler::{Scheduler, Stream, encoded, request, resubscription, user};
-use crate::wait::{until, within_patience};
 
 /// A minimal FrameworkInfo.
 fn info() -> Value {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use meros_test_kit::within_patience;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -9,7 +10,6 @@ use tokio::net::TcpStream;
 use crate::cluster::{Roles, registered};
 use crate::marathon::{deploy, sleeper};
 use crate::scheduler::{Scheduler, user};
-use crate::wait::within_patience;
 
 /// Sends bytes, closes its half of the connection, and waits until the server closes the other one.
 async fn send_and_wait(master: SocketAddr, bytes: &[u8]) -> Vec<u8> {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 
+use meros_test_kit::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,7 +17,6 @@ use crate::marathon::{
     deploy, deployed, healthy, ids, incarnation, running, server, sleeper, tasks,
 };
 use crate::sse::Events;
-use crate::wait::until;
 
 /// Sends a signal to all processes of a task.
 fn signal(task: &str, signal: Signal) {
@@ -140,7 +140,7 @@ async fn an_unhealthy_upgrade_keeps_the_minimum_capacity_and_can_be_reverted() {
         if list(&shown["deployments"]).is_empty() {
             break shown;
         }
-        assert!(began.elapsed() < crate::wait::PATIENCE, "the rollback doesn't end: {shown}");
+        assert!(began.elapsed() < meros_test_kit::PATIENCE, "the rollback doesn't end: {shown}");
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     };
     assert_eq!((&restored["cmd"], &restored["tasksHealthy"]), (&app["cmd"], &json!(4)));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -10,7 +11,6 @@ use crate::home::Home;
 use crate::leftovers::processes_of;
 use crate::marathon::{deploy, running, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 /// The path of an example.
 fn example(name: &str) -> String {

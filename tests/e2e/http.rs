@@ -4,9 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use meros_sdk::http::{HeaderMap, HttpClient, Limits, Method};
+use meros_test_kit::PATIENCE;
 use serde_json::Value;
-
-use crate::wait::PATIENCE;
 
 /// One role's HTTP API.
 #[derive(Clone)]

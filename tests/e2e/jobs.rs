@@ -1,5 +1,6 @@
 //! The batch framework with real tasks, through `meros job` and the native API.
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -7,7 +8,6 @@ use crate::cluster::{Dev, Role, Roles};
 use crate::home::Home;
 use crate::http::{Api, list};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 #[path = "../formats/samples.rs"]
 pub(crate) mod samples;

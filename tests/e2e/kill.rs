@@ -1,12 +1,12 @@
 //! Killing tasks over Marathon's REST API, with and without replacement.
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::Dev;
 use crate::http::{list, text};
 use crate::leftovers::processes_of_task;
 use crate::marathon::{deploy, deployed, ids, incarnation, running, sleeper, tasks};
-use crate::wait::until;
 
 /// Waits until these tasks are gone and `count` others of the app run. Returns the ids of the
 /// latter.

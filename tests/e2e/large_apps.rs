@@ -1,9 +1,9 @@
 //! An app that is large enough for calls in batches and a reconciliation in parts.
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::Roles;
-use crate::wait::until;
 
 #[tokio::test]
 async fn a_new_marathon_hears_of_all_tasks_and_none_is_launched_twice() {

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use meros_proto::time::Timestamp;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -10,7 +11,6 @@ use crate::cluster::{AWAY, Dev, Roles};
 use crate::http::text;
 use crate::marathon::{deploy, deployed, ids, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 #[tokio::test]
 async fn logs_prints_and_follows_a_tasks_output() {

@@ -17,7 +17,6 @@ mod process;
 mod raw_http;
 mod scheduler;
 mod sse;
-mod wait;
 
 mod hello;
 mod worker;

@@ -1,9 +1,9 @@
 //! Helpers for tests of Marathon: apps, deployments, tasks.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::http::{Answer, Api, list, text};
-use crate::wait::until;
 
 /// An app that sleeps and needs no port.
 pub(crate) fn sleeper(id: &str, instances: u32) -> Value {

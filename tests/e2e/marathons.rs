@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -13,7 +14,6 @@ use crate::http::{Api, list, text};
 use crate::leftovers::processes_of_task;
 use crate::marathon::{deploy, deployed, ids, running, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 /// A short timeout, so that the loss of a leader is noticed soon.
 const SOON: [&str; 2] = ["--leader-timeout", "2000"];

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -14,7 +15,6 @@ use crate::marathon::{deploy, deployed, ids, running, sleeper};
 use crate::marathons;
 use crate::process::Process;
 use crate::scheduler::{Scheduler, user};
-use crate::wait::until;
 
 /// Warnings that a master may log while another one is away or takes over.
 pub(crate) const CHANGING: &[&str] =

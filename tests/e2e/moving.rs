@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use meros_sdk::http::HttpClient;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -11,7 +12,6 @@ use crate::cluster::{AWAY, Dev, Role, Roles, registered};
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, ids, running, server, sleeper, tasks};
 use crate::process::Process;
-use crate::wait::until;
 
 fn with(mut app: Value, more: Value) -> Value {
     app.as_object_mut().unwrap().extend(more.as_object().cloned().unwrap());

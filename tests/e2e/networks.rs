@@ -7,6 +7,7 @@ use meros_networks::{View, net_of};
 use meros_proto::networks::networks_client::NetworksClient;
 use meros_proto::networks::{Condition, Member, Report, Tunnel, Update};
 use meros_runtime::tls::connect::MasterConnector;
+use meros_test_kit::{PATIENCE, until, within_patience};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tonic::{Code, Status, Streaming};
@@ -17,7 +18,6 @@ use crate::cluster::{AWAY, Role, Roles, registered};
 use crate::home::Home;
 use crate::http::list;
 use crate::secret_tasks::meros;
-use crate::wait::{PATIENCE, until, within_patience};
 
 /// An agent's stream.
 struct Host {

@@ -1,6 +1,7 @@
 //! The verbs of apps for pods and groups, the names that they take, states, and the verbs of agents.
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
@@ -8,7 +9,6 @@ use crate::daily_commands::{run, start};
 use crate::http::{list, text};
 use crate::marathon::{deploy, ids, running, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 fn pod(id: &str, command: &str) -> Value {
     let container = |name| json!({"name": name, "resources": {"cpus": 0.1, "mem": 32}, "exec": {"command": {"shell": command}}});

@@ -1,5 +1,6 @@
 //! What commands do and say while a part of the cluster is away, or hidden from their user.
 
+use meros_test_kit::{until, within_patience};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -9,7 +10,6 @@ use crate::cluster::{AWAY, Role, Roles, subscribed};
 use crate::http::text;
 use crate::marathon::{deploy, ids, sleeper, tasks};
 use crate::process::{Ended, Process};
-use crate::wait::{until, within_patience};
 
 #[tokio::test]
 async fn a_wait_outlasts_marathon_s_restart_and_other_commands_give_no_verdict_without_it() {

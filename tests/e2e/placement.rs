@@ -1,12 +1,12 @@
 //! Where instances are placed, and why some are not.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::app_waiting::check;
 use crate::cluster::{Dev, Roles};
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, deployed, ids, running, sleeper};
-use crate::wait::until;
 
 /// Waits until the queue gives `reason` for offers that didn't fit the app.
 async fn why_not(marathon: &Api, app: &str, reason: &str) -> Value {

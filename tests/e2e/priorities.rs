@@ -8,6 +8,7 @@ use meros_sdk::demand::Demand;
 use meros_sdk::matching::Want;
 use meros_sdk::offers::Offer;
 use meros_sdk::scheduler::{Cluster, Handler, HandlerResult, Scheduler, command_task};
+use meros_test_kit::{until, within_patience};
 use serde_json::{Value, json};
 
 use crate::app_waiting::check;
@@ -16,7 +17,6 @@ use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::{deploy, deployed, ids, running, sleeper, tasks};
 use crate::process::Process;
-use crate::wait::{until, within_patience};
 
 /// One agent with one CPU, Marathon and the batch framework, all with default settings.
 struct Crowded {

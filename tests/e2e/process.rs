@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use meros_test_kit::{PATIENCE, until, until_within};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::home::Home;
-use crate::wait::{PATIENCE, until, until_within};
 
 /// How long a dropped process may take to stop gracefully before it is killed.
 const ENDS_WITHIN: Duration = Duration::from_secs(8);

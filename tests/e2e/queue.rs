@@ -1,11 +1,11 @@
 //! The launch queue shows which apps wait, since when, and why no offer fits.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
 use crate::http::{list, text};
 use crate::marathon::{deploy, sleeper};
-use crate::wait::until;
 
 /// The reasons, in the order in which offers are checked.
 const REASONS: [&str; 10] = [

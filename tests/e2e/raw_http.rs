@@ -2,10 +2,9 @@
 
 use std::net::SocketAddr;
 
+use meros_test_kit::within_patience;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
-
-use crate::wait::within_patience;
 
 /// A complete answer.
 #[derive(Debug)]

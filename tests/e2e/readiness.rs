@@ -1,11 +1,11 @@
 //! Readiness checks: a deployment waits until a new task can serve requests.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
 use crate::http::{list, text};
 use crate::marathon::{deploy, deployed, ids, running, server, tasks};
-use crate::wait::until;
 
 /// An app whose tasks answer on their port once the file `go` exists.
 fn slow(go: &str) -> Value {

@@ -2,6 +2,7 @@
 
 use meros_proto::cluster_version::ClusterVersion;
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::{AWAY, RECOVERY_TIMEOUT, Role, registered};
@@ -9,7 +10,6 @@ use crate::home::Home;
 use crate::http::text;
 use crate::masters::{CHANGING, Masters, leader, three_with};
 use crate::process::Process;
-use crate::wait::until;
 
 /// Restarts the master with this index, with additional arguments.
 async fn restart(home: &Home, masters: &mut Vec<Role>, number: usize, more: &[&str]) {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::app_waiting::check;
@@ -9,7 +10,6 @@ use crate::cluster::Dev;
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, ids, running, sleeper};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 /// A cluster that is the current context.
 async fn start() -> (Dev, Api) {

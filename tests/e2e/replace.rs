@@ -1,5 +1,6 @@
 //! Tasks that end are replaced: at once after a kill, with increasing delays after failures.
 
+use meros_test_kit::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -7,7 +8,6 @@ use crate::cluster::{Dev, Roles, registered};
 use crate::http::{list, text};
 use crate::leftovers::{cgroups_of, processes_of_task};
 use crate::marathon::{deploy, deployed, ids, incarnation, running, sleeper, tasks};
-use crate::wait::until;
 
 /// Kills a task's processes, as the kernel or an administrator might.
 fn kill(task: &str) {

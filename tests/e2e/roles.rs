@@ -1,6 +1,7 @@
 //! The roles as separate processes, as operators run them.
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::{Role, Roles, answers, registered, subscribed};
@@ -9,7 +10,6 @@ use crate::http::{list, text};
 use crate::leftovers::{cgroups_of, processes_of_task};
 use crate::marathon::{deploy, deployed, ids, running, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 #[tokio::test]
 async fn each_role_stops_gracefully_after_a_signal() {

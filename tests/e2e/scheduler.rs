@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use meros_proto::json;
 use meros_proto::v1::scheduler::{Call, Event};
 use meros_proto::wire::Encoding;
+use meros_test_kit::within_patience;
 use prost::Message;
 use serde_json::{Value, json};
 
 use crate::http::{list, text};
 use crate::leftovers::{Found, processes_of_framework};
 use crate::raw_http::{Raw, Records, exchange, header, status};
-use crate::wait::within_patience;
 
 /// A subscribed scheduler.
 pub(crate) struct Scheduler {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -13,7 +14,6 @@ use crate::http::{Api, list, text};
 use crate::marathon::{ids, running, tasks};
 use crate::process::{Ended, Process};
 use crate::secret_tasks::{has_mounts, prints, store};
-use crate::wait::until;
 
 struct Cluster {
     roles: Roles,

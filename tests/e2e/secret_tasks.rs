@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::home::Home;
 use crate::http::{Api, text};
 use crate::process::{Ended, Process};
 use crate::scheduler::{Scheduler, user};
-use crate::wait::until;
 
 /// Runs a command of `meros` against a master.
 pub(crate) async fn meros(home: &Home, master: &Api, line: &str) -> Ended {

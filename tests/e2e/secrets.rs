@@ -8,6 +8,7 @@ use std::path::Path;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use meros_sdk::http::Method;
+use meros_test_kit::{until, within_patience};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -23,7 +24,6 @@ use crate::secret_tasks::{
     command, files_in, framework, has_mounts, launch, meros, prints, reference, run, store,
     with_files,
 };
-use crate::wait::{until, within_patience};
 
 /// Prints a line when it is ready, and the size of the file `key` at each SIGHUP.
 const RELOADER: &str = "trap 'echo reloaded $(wc -c <$MESOS_SANDBOX/key)' HUP; echo ready; while :; do sleep 0.1; done";

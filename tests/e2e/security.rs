@@ -5,6 +5,7 @@ use std::path::Path;
 
 use meros_sdk::driver::Credential;
 use meros_sdk::http::{Method, Streaming};
+use meros_test_kit::{until, within_patience};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -14,7 +15,6 @@ use crate::http::{Api, list, text};
 use crate::marathon::sleeper;
 use crate::process::Process;
 use crate::scheduler::user;
-use crate::wait::{until, within_patience};
 
 const ACLS: &str = include_str!("../../examples/security/acls.json");
 const USERS: &str = "ops pw\nmarathon pw\nbatch pw\nprometheus pw\nalice pw\n";

@@ -1,10 +1,10 @@
 //! A client of Marathon's event stream (server-sent events, WHATWG HTML 9.2).
 
 use meros_sdk::http::{Method, Streaming};
+use meros_test_kit::within_patience;
 use serde_json::Value;
 
 use crate::http::{Api, text};
-use crate::wait::within_patience;
 
 /// An open stream.
 pub(crate) struct Events {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use meros_sdk::state::{Expect, Masters, StateError, Transaction};
+use meros_test_kit::{PATIENCE, until, within_patience};
 use rustix::process::Signal;
 
 use crate::cluster::Role;
 use crate::home::Home;
 use crate::linearizable::{Asked, Call, Told, check};
 use crate::masters::{CHANGING, three};
-use crate::wait::{PATIENCE, until, within_patience};
 
 async fn master(home: &Home, port: &str) -> Role {
     Role::start(home, "master", &["--port", port, "--work-dir", &home.join("master")]).await

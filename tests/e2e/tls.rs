@@ -2,6 +2,7 @@
 //! certificate.
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::{RECOVERY_TIMEOUT, Role};
@@ -10,7 +11,6 @@ use crate::http::list;
 use crate::marathon::{deploy, deployed, ids, running, sleeper};
 use crate::masters::CHANGING;
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 const TLS_ONLY: [&str; 2] = ["--tls", "require"];
 

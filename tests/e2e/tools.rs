@@ -2,12 +2,12 @@
 //! that they read.
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, sleeper};
-use crate::wait::until;
 
 /// Sends GET. The answer must be 200 and have a value at each of the JSON pointers.
 async fn has(api: &Api, path: &str, pointers: &[&str]) -> Value {

@@ -1,5 +1,6 @@
 //! Unreachable agents: depending on the app, its tasks are kept or replaced.
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -8,7 +9,6 @@ use crate::daily_commands::run;
 use crate::home::Home;
 use crate::http::{Api, text};
 use crate::marathon::{deploy, ids, running, sleeper, tasks};
-use crate::wait::until;
 
 /// A master that gives up a silent agent after half a second, and one agent.
 async fn start_with_short_timeouts() -> Roles {

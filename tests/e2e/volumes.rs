@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -10,7 +11,6 @@ use crate::cluster::{AWAY, Roles, registered};
 use crate::executor::Executor;
 use crate::http::{list, text};
 use crate::scheduler::{Scheduler, user};
-use crate::wait::until;
 
 /// A framework in the role `db` that knows only the old reservation format.
 fn framework() -> Value {
@@ -90,7 +90,7 @@ async fn a_volumes_data_survives_its_task_and_a_crash_of_the_agent() {
         launch(&offer, "writer", "echo hello > data/note"),
     ]);
     accept(&scheduler, &offer, operations).await;
-    crate::wait::until("the operation, whose end isn't acknowledged", async || {
+    meros_test_kit::until("the operation, whose end isn't acknowledged", async || {
         let listed = roles.run("127.0.0.1:0", "framework operations").ended().await.stdout;
         let row = listed.lines().find(|it| it.starts_with("reserve ")).unwrap_or_default();
         let is_whole =

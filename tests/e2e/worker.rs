@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Dev;
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, running, sleeper};
-use crate::wait::until;
 
 /// Waits until a file in a task's sandbox isn't empty. Returns its content.
 async fn file(dev: &Dev, task: &Value, name: &str) -> String {

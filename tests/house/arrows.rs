@@ -93,7 +93,7 @@ fn crates_depend_only_on_their_own_layer_and_those_below() {
         };
         for dependency in &package.dependencies {
             let Some(other) = dependency.path.as_deref().map(folder) else { continue };
-            let for_tests = dependency.kind.iter().map(|_| &"frameworks/sdk");
+            let for_tests = dependency.kind.iter().flat_map(|_| &["frameworks/sdk", "tests/kit"]);
             let mut allowed = below.iter().chain([layer, &"proto"]).chain(for_tests);
             let is_role = ROLES.iter().any(|role| other == Path::new(role));
             assert!(
@@ -127,7 +127,8 @@ fn every_package_is_built_and_tested_by_default() {
 fn only_tests_use_what_is_for_tests_and_the_launcher_has_no_async_runtime() {
     for Package { name: user, dependencies, .. } in metadata().packages {
         for Dependency { name, kind, .. } in dependencies {
-            let is_for_tests = ["proptest", "prost-reflect"].contains(&name.as_str());
+            let is_for_tests =
+                ["meros-test-kit", "proptest", "prost-reflect"].contains(&name.as_str());
             assert!(
                 !is_for_tests || kind.as_deref() == Some("dev"),
                 "{user} uses {name} outside its tests"

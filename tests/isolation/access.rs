@@ -1,5 +1,6 @@
 //! Exec, attach, the calls for nested and standalone containers, and logs.
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -7,7 +8,6 @@ use crate::host::{Host, assert_contains, mesos, shell, with};
 use crate::http::list;
 use crate::marathon::{deploy, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 pub(crate) fn in_image(id: &str, cmd: &str) -> Value {
     let container = json!({"type": "MESOS", "docker": {"image": "busybox"}});

@@ -1,5 +1,6 @@
 //! Apps, pods and jobs with images and networks.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::access::in_image;
@@ -8,7 +9,6 @@ use crate::http::{Api, list, text};
 use crate::image::{Image, Layer};
 use crate::marathon::{deploy, deployed, healthy, ids, running};
 use crate::process::Process;
-use crate::wait::until;
 
 pub(crate) fn web(kind: &str) -> Value {
     json!({

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::apps::web;
@@ -11,7 +12,6 @@ use crate::host::{ADDRESS, Host, assert_contains, enter, mesos, shell, with};
 use crate::http::{list, text};
 use crate::marathon::{deploy, deployed, ids, running};
 use crate::namespaces::{create, failure};
-use crate::wait::until;
 
 const PLUGINS: &str = "/usr/lib/cni";
 /// The attachment of a container that had 10.7.0.2 in `blue`.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use meros_images::Digest;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::host::{ADDRESS, Host, assert_contains, shell, with};
@@ -15,7 +16,6 @@ use crate::image::{Image, Layer};
 use crate::marathon::{deploy, running};
 use crate::namespaces::{INTERNAL, create, failure, serve};
 use crate::registry::{LOGIN, REGISTRY, Registry};
-use crate::wait::until;
 
 /// Also returns Docker's command line for that daemon.
 async fn start() -> Option<(Host, Api, String)> {

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::access::in_image;
@@ -11,7 +12,6 @@ use crate::http::text;
 use crate::image::{Image, Layer};
 use crate::marathon::{deploy, deployed, running};
 use crate::process::Process;
-use crate::wait::until;
 
 #[tokio::test]
 async fn fork_bombs_zombies_and_many_files_end_with_their_container() {

@@ -1,12 +1,12 @@
 //! What other users of the host can read in work directories, while tasks still use their own files.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::host::{Host, docker, enter, shell, with};
 use crate::http::Api;
 use crate::marathon::deploy;
 use crate::process::Process;
-use crate::wait::until;
 
 const SANDBOXES: &str = "agent/slaves/*/frameworks/*/executors";
 

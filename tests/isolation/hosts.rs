@@ -3,6 +3,7 @@
 use std::os::unix::net::UnixListener;
 use std::time::Duration;
 
+use meros_test_kit::until;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -12,7 +13,6 @@ use crate::host::{Host, RANGE, assert_contains, docker, enter, mesos, set_subord
 use crate::image::{Image, Layer};
 use crate::marathon::{deploy, deployed};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 pub(crate) const AS_NOBODY: &str = "setpriv --reuid 65534 --regid 65534 --clear-groups";
 /// Uses up the only user namespace that it allows, for an ordinary user.

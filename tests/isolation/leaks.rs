@@ -5,11 +5,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use meros_test_kit::until;
 use rustix::process::Pid;
 
 use crate::home::Home;
 use crate::host::shell;
-use crate::wait::until;
 
 pub(crate) async fn until_idle(home: &Home, agent: Pid, cgroups: &[PathBuf]) {
     until("an agent without leftovers", async || {

@@ -17,8 +17,6 @@ mod leftovers;
 mod marathon;
 #[path = "../e2e/process.rs"]
 mod process;
-#[path = "../e2e/wait.rs"]
-mod wait;
 
 mod host;
 mod image;

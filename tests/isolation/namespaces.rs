@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::host::{ADDRESS, Host, assert_contains, with};
@@ -14,7 +15,6 @@ use crate::http::{Api, list, text};
 use crate::image::Image;
 use crate::marathon::{deploy, deployed, healthy, running};
 use crate::registry::{LOGIN, REGISTRY, Registry};
-use crate::wait::until;
 
 /// A server that only the host reaches.
 pub(crate) const INTERNAL: &str = "127.0.0.1:7001";

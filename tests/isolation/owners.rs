@@ -1,5 +1,6 @@
 //! The owners of volumes on an agent with `--userns-remap`, and containers that are exempt from it.
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -8,7 +9,6 @@ use crate::host::{Host, assert_contains, docker, shell, with};
 use crate::image::{Image, Layer};
 use crate::marathon::deploy;
 use crate::namespaces::{create, failure};
-use crate::wait::until;
 
 const REMAP: &str = "--userns-remap=200000";
 const NOTICE: &str = "has owners that may keep this container out";

@@ -4,13 +4,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
 use meros_images::Digest;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 use tar::EntryType;
 
 use crate::host::{ADDRESS, Host, assert_contains, docker, enter, mesos, shell};
 use crate::image::{Image, Layer};
 use crate::registry::{Fault, LOGIN, REGISTRY, Registry};
-use crate::wait::until;
 
 async fn check_layers(host: Option<Host>) {
     let Some(host) = host else { return };

@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 
+use meros_test_kit::{until, within_patience};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -12,7 +13,6 @@ use crate::host::{Host, RANGE, assert_contains, shell, with};
 use crate::image::{Image, Layer};
 use crate::marathon::{deploy, deployed, sleeper};
 use crate::process::Process;
-use crate::wait::{until, within_patience};
 
 /// Port 81 serves a page on loopback only, and 82 counts its input until that ends.
 const SERVERS: &str =

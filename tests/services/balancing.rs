@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::clients::{ask, ask_by_udp, reaches, virtual_address};
 use crate::http::text;
 use crate::lan::{HUB, Lan, Plan};
 use crate::marathon::{deploy, deployed};
-use crate::wait::until;
 
 const PROXY: &str = "--load-balancer proxy";
 

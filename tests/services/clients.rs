@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
+use meros_test_kit::until;
 use serde_json::Value;
 
 use crate::lan::Host;
 use crate::marathon::ids;
-use crate::wait::until;
 
 pub(crate) const DNS: (Ipv4Addr, u16) = (Ipv4Addr::new(127, 0, 0, 153), 53);
 const TIMEOUT: Duration = Duration::from_secs(5);

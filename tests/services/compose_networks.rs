@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::containers::prints;
 use crate::lan::{Lan, Plan};
 use crate::members::{self, member};
-use crate::wait::until;
 
 /// Writes the project `name`, and returns the beginning of a command for it.
 fn project(lan: &Lan, name: &str, services: Value, networks: Value) -> String {

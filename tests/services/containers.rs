@@ -4,12 +4,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::clients::resolve;
 use crate::lan::{Lan, Plan, shell};
 use crate::marathon::{deploy, deployed};
-use crate::wait::until;
 
 /// Serves its own id on port 80, and on 81, which it doesn't declare.
 pub(crate) fn server(id: &str, host: Ipv4Addr, labels: &Value) -> Value {
@@ -219,7 +219,7 @@ async fn a_steady_udp_client_reaches_each_container_that_gets_the_host_port() {
         });
         let changed = lan.marathon.api.put("/v2/apps/echo", &app).await;
         crate::marathon::deployed(&lan.marathon.api, &changed).await;
-        crate::wait::until(word, async || {
+        meros_test_kit::until(word, async || {
             let mut answer = [0; 3];
             client.send_to(b"?", (host.address, port))?;
             client.recv(&mut answer)?;

@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use hickory_proto::rr::RecordType;
+use meros_test_kit::{PATIENCE, until};
 use serde_json::{Value, json};
 
 use crate::balancing::on_host;
@@ -11,7 +12,6 @@ use crate::clients::{ask_over, connect, reaches, resolves_to, virtual_address};
 use crate::http::{list, text};
 use crate::lan::{HUB, Host, Lan, Plan};
 use crate::marathon::{deploy, running};
-use crate::wait::{PATIENCE, until};
 
 /// Marathon's checks would take the tasks out, too.
 fn unchecked(lan: &Lan, id: &str, instances: u32, labels: Value) -> Value {

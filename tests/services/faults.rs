@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use hickory_proto::rr::RecordType;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -11,7 +12,6 @@ use crate::cluster::registered;
 use crate::http::text;
 use crate::lan::{HUB, Host, Lan, Plan};
 use crate::marathon::{deploy, deployed, healthy, running};
-use crate::wait::until;
 
 /// Deploys `/web` on all hosts. Returns its tasks, and its virtual address on the first host.
 async fn deploy_web(lan: &Lan) -> (Vec<Value>, SocketAddr) {

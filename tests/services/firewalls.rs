@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use hickory_proto::rr::RecordType;
+use meros_test_kit::until;
 use nix::sched::{CloneFlags, unshare};
 use serde_json::json;
 
@@ -16,7 +17,6 @@ use crate::members::{self, Container, app, bridged, gets, put, run};
 use crate::networks::published;
 use crate::networks_names::{gateway, service_address};
 use crate::process::Process;
-use crate::wait::until;
 
 const TUNNEL_PORT: u16 = 51_871;
 const ZONE: &str = r#"<zone><port port="5051" protocol="tcp"/></zone>"#;

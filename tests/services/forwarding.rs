@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::clients::virtual_address;
@@ -10,7 +11,6 @@ use crate::containers::server;
 use crate::http::text;
 use crate::lan::{Host, Lan, Plan};
 use crate::marathon::deploy;
-use crate::wait::until;
 
 const FORWARDING: &str = "cat /proc/sys/net/ipv4/ip_forward";
 

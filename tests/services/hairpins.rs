@@ -4,6 +4,7 @@ use std::io;
 use std::net::UdpSocket;
 use std::time::Duration;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::clients::virtual_address;
@@ -12,7 +13,6 @@ use crate::http::text;
 use crate::lan::{HUB, Host, Lan, Plan};
 use crate::members::{self, Container, app, bridged, gets, run};
 use crate::networks::published;
-use crate::wait::until;
 
 #[tokio::test]
 async fn containers_of_both_runtimes_reach_themselves_and_inherit_udp_clients() {

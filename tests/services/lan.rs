@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use nix::sched::{CloneFlags, setns, unshare};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -15,7 +16,6 @@ use crate::home::Home;
 use crate::http::{Api, list};
 use crate::image::Image;
 use crate::process::Process;
-use crate::wait::until;
 
 /// The host of the test, the masters and Marathon.
 pub(crate) const HUB: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use meros_test_kit::until;
+
 use crate::lan::Host;
-use crate::wait::until;
 
 /// Each line begins with its kind. Counters, times and what the kernel learns by itself are left out.
 const LISTING: &str = r#"

@@ -3,13 +3,13 @@
 use std::io::ErrorKind;
 use std::net::{SocketAddr, UdpSocket};
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::clients::{ask, ask_by_udp, connect};
 use crate::lan::{HUB, Host, Plan};
 use crate::marathon::deploy;
 use crate::members::{self, gets};
-use crate::wait::until;
 
 async fn refuses(host: &Host, port: u16) {
     until(&format!("{} to refuse port {port}", host.address), async || {

@@ -19,8 +19,6 @@ mod leftovers;
 mod marathon;
 #[path = "../e2e/process.rs"]
 mod process;
-#[path = "../e2e/wait.rs"]
-mod wait;
 
 mod clients;
 mod lan;

@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::http::{list, text};
@@ -11,7 +12,6 @@ use crate::lan::{Host, Lan, Plan, shell};
 use crate::leaks::assert_no_network;
 use crate::leftovers::processes_of;
 use crate::marathon::deploy;
-use crate::wait::until;
 
 /// Serves its app's id on the ports 80 and 81.
 pub(crate) const SERVE: &str =

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::clients::{DNS, resolve, resolves_to};
@@ -11,7 +12,6 @@ use crate::http::{list, text};
 use crate::lan::{HUB, Host, Lan, Plan};
 use crate::marathon::{deploy, deployed, running};
 use crate::upstream;
-use crate::wait::until;
 
 fn hosts_of(tasks: &[Value]) -> Vec<String> {
     tasks.iter().map(|task| text(&task["host"]).to_owned()).collect()

@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::containers::prints;
@@ -10,7 +11,6 @@ use crate::lan::{HUB, Host, Lan, Plan};
 use crate::marathon::{deployed, healthy};
 use crate::members::{self, SERVE, app, find, gets, member, put, resolve, run, usage};
 use crate::process::Process;
-use crate::wait::until;
 
 /// Gives the port 80 a host port and a virtual address.
 pub(crate) fn published(mut app: Value) -> Value {

@@ -1,5 +1,6 @@
 //! The cluster's networks while agents, masters and rules are lost.
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -8,7 +9,6 @@ use crate::http::{list, text};
 use crate::lan::{HUB, Lan, Plan, shell};
 use crate::marathon::deploy;
 use crate::members::{self, app, member, put, run};
-use crate::wait::until;
 
 const NETWORKS: [(&str, bool); 2] = [("front", false), ("back", false)];
 

@@ -1,5 +1,6 @@
 //! Members, rules, networks and agents leave nothing in the kernel of any host.
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::cluster::AWAY;
@@ -7,7 +8,6 @@ use crate::lan::{Lan, Plan};
 use crate::leaks::{Inventory, assert_no_network};
 use crate::members::{self, WARNINGS, app, put, run};
 use crate::networks::published;
-use crate::wait::until;
 
 const RELAYED: &str = "nft table ip meros_network set relayed_ports";
 

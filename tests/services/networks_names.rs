@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use hickory_proto::op::ResponseCode::{self, NXDomain, NoError};
 use hickory_proto::rr::RecordType::{self, A, AAAA, PTR};
+use meros_test_kit::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -17,7 +18,6 @@ use crate::lan::{HUB, Lan, Plan};
 use crate::leftovers::processes_of;
 use crate::marathon::{deployed, running, tasks};
 use crate::members::{self, Container, app, find, gets, member, put, run};
-use crate::wait::until;
 
 const NETWORKS: [(&str, bool); 2] = [("front", false), ("back", true)];
 

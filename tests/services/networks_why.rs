@@ -1,11 +1,11 @@
 //! What `meros why` says of an app while its network has a fault, and where its tasks go meanwhile.
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::lan::{Lan, Plan};
 use crate::marathon::{deploy, running};
 use crate::members::{self, app, put, run};
-use crate::wait::until;
 
 /// Waits until `meros why` has or lacks a text. `meanwhile` precedes each try.
 async fn explains(lan: &Lan, app: &str, (text, is_there): (&str, bool), meanwhile: impl Fn()) {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use hickory_proto::rr::RecordType;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::clients::resolves_to;
@@ -11,7 +12,6 @@ use crate::http::{list, text};
 use crate::lan::{Lan, Plan, shell};
 use crate::marathon::deployed;
 use crate::members;
-use crate::wait::until;
 
 const ETCD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/etcd.yaml");
 /// Notes each write that etcd has acknowledged.

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::containers::{prints, server};
@@ -10,7 +11,6 @@ use crate::forwarding::{closes, is_closed, is_open};
 use crate::http::text;
 use crate::lan::{Host, Lan, Plan, shell};
 use crate::marathon::{deploy, deployed, running};
-use crate::wait::until;
 
 /// A service on a host, with further `keys`.
 fn service(host: &Host, mut keys: Value) -> Value {

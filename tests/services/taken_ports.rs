@@ -2,13 +2,14 @@
 
 use std::net::TcpListener;
 
+use meros_test_kit::until;
+
 use crate::home::Home;
 use crate::http::text;
 use crate::image::Image;
 use crate::lan::{Lan, Plan, shell};
 use crate::marathon::running;
 use crate::process::Process;
-use crate::wait::until;
 
 /// Returns the output, which ends with the exit code.
 async fn run(lan: &Lan, name: &str, options: &str) -> String {

@@ -4,10 +4,10 @@ use std::net::UdpSocket;
 
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{RData, Record, RecordType};
+use meros_test_kit::PATIENCE;
 
 use crate::clients::receive;
 use crate::lan::{HUB, UPSTREAM};
-use crate::wait::PATIENCE;
 
 /// Serves until no query has come for a while.
 pub(crate) fn start() {

@@ -2,6 +2,7 @@
 
 use meros_proto::wire::Encoding;
 use meros_sdk::http::{HttpClient, Method};
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::registered;
@@ -13,7 +14,6 @@ use crate::raw_http::header;
 use crate::recorded::Recorded;
 use crate::scheduler::{Scheduler, user};
 use crate::subject::Subject;
-use crate::wait::until;
 
 const CREDENTIALS: &str =
     r#"{"credentials":[{"principal":"ann","secret":"1"},{"principal":"bob","secret":"2"}]}"#;

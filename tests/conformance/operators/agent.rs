@@ -1,12 +1,12 @@
 //! The operator API of the agent: tasks, containers, files.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::http::{list, text};
 use crate::operator::{ENCODINGS, Operator};
 use crate::scheduler::{Scheduler, user};
 use crate::subject::Subject;
-use crate::wait::until;
 
 async fn scheduler(cluster: &Subject) -> Scheduler {
     let info = json!({"user": user(), "name": "operators"});

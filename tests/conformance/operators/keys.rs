@@ -1,11 +1,11 @@
 //! Fields of the older endpoints that tools read without checking whether they exist.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::http::{Api, list, text};
 use crate::scheduler::{Scheduler, user};
 use crate::subject::Subject;
-use crate::wait::until;
 
 /// The fields of every object with resources.
 const RESOURCES: &str = "cpus mem disk gpus";

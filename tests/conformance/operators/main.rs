@@ -22,8 +22,6 @@ mod process;
 mod raw_http;
 #[path = "../../e2e/scheduler.rs"]
 mod scheduler;
-#[path = "../../e2e/wait.rs"]
-mod wait;
 
 mod operator;
 mod recorded;

@@ -1,6 +1,7 @@
 //! The operator API of the master: state, agents, frameworks, operations, log level, weights.
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::cluster::registered;
@@ -9,7 +10,6 @@ use crate::http::{list, text};
 use crate::operator::{ENCODINGS, Operator};
 use crate::scheduler::{Scheduler, user};
 use crate::subject::Subject;
-use crate::wait::until;
 
 /// A framework whose tasks run as the current user.
 fn framework() -> Value {

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use meros_proto::wire::{self, Encoding, Wire};
 use meros_proto::{json, v1};
+use meros_test_kit::within_patience;
 use prost::Message;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::raw_http::{Records, header, status};
-use crate::wait::within_patience;
 
 /// Both encodings.
 pub(crate) const ENCODINGS: [Encoding; 2] = [Encoding::Json, Encoding::Protobuf];

@@ -1,12 +1,12 @@
 //! Authentication of executors with tokens.
 
 use meros_sdk::http::{HttpClient, Method};
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::home::Home;
 use crate::scheduler::{Scheduler, user};
 use crate::subject::Subject;
-use crate::wait::until;
 
 #[tokio::test]
 async fn an_executor_authenticates_with_its_token() {

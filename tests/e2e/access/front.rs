@@ -2,6 +2,7 @@
 //! speak to the other roles, which require TLS.
 
 use meros_sdk::http::{Method, Streaming};
+use meros_test_kit::until;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -9,7 +10,6 @@ use super::{admin, open, run, send, start};
 use crate::cluster::Role;
 use crate::home::Home;
 use crate::http::text;
-use crate::wait::until;
 
 async fn is_broken_off(mut stream: Streaming) {
     while stream.chunk().await.map(|it| it.expect("it doesn't end in order")).is_ok() {}
@@ -39,7 +39,7 @@ async fn check_forwarding(
         .expect("it listens");
     client.write_all(b"a").await.expect("it is open");
     let (mut accepted, _) =
-        crate::wait::within_patience("a connection", server.accept()).await.expect("one");
+        meros_test_kit::within_patience("a connection", server.accept()).await.expect("one");
     assert_eq!(accepted.read_u8().await.expect("a byte"), b'a');
     accepted.write_all(b"b").await.expect("it is open");
     assert_eq!(client.read_u8().await.expect("a byte"), b'b');

@@ -3,11 +3,11 @@
 use meros_access::Audience;
 use meros_sdk::driver::Credential;
 use meros_sdk::state::{Masters, Transaction};
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use super::{admin, asserted, assertions, open, run, send, start};
 use crate::home::Home;
-use crate::wait::until;
 
 #[tokio::test]
 async fn members_stay_within_their_limits_and_leave_nothing_to_a_successor() {

@@ -6,6 +6,7 @@ use std::path::Path;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use meros_access::Audience;
+use meros_test_kit::{until, within_patience};
 use serde_json::json;
 
 use super::{admin, asserted, assertions, open, send, start};
@@ -13,7 +14,6 @@ use crate::cluster::Role;
 use crate::home::Home;
 use crate::process::Process;
 use crate::secret_tasks::{files_in, prints};
-use crate::wait::{until, within_patience};
 
 const PLANTED: &str = "planted-7be1d40c93a6f";
 const TCPDUMP: &str = "/usr/bin/tcpdump";

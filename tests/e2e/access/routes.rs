@@ -10,6 +10,7 @@ use meros_access::{Assertions, Audience};
 use meros_proto::v1;
 use meros_sdk::driver::Credential;
 use meros_sdk::state::Masters;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use super::{admin, asserted, assertions, open, send, start};
@@ -17,7 +18,6 @@ use crate::cluster::Role;
 use crate::home::Home;
 use crate::http::{list, text};
 use crate::process::Process;
-use crate::wait::until;
 
 /// In the definitions and the output of the namespace `shop`.
 const MARK: &str = "classified";

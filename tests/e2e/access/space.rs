@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use meros_sdk::driver::Credential;
 use meros_sdk::state::{Masters, Transaction};
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use super::{admin, run, send, start};
 use crate::cluster::Role;
 use crate::home::Home;
-use crate::wait::until;
 
 const SHARE: u64 = 128 << 10;
 

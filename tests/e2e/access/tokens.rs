@@ -5,13 +5,13 @@ use std::fs;
 use meros_access::{Audience, Subject};
 use meros_sdk::driver::Credential;
 use meros_sdk::http::Streaming;
+use meros_test_kit::{until, within_patience};
 use rustix::process::Signal;
 
 use super::{admin, asserted, assertions, open, run, send, start};
 use crate::cluster::Role;
 use crate::home::Home;
 use crate::process::Process;
-use crate::wait::{until, within_patience};
 
 const WATCH: &str = "GET /objects/namespaces?watch=true";
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 use warp::Filter as _;
 
@@ -15,7 +16,6 @@ use crate::http::{list, text};
 use crate::process::Process;
 use crate::raw_http::exchange;
 use crate::scheduler::Scheduler;
-use crate::wait::until;
 
 /// The kind, name and state of each problem.
 type Rows = BTreeSet<[String; 3]>;

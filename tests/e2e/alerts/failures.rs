@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use crate::app_waiting::check;
 use crate::cluster::{AWAY, Role, Roles, subscribed};
 use crate::home::Home;
 use crate::masters::{CHANGING, leader, three};
-use crate::wait::until;
 
 #[tokio::test]
 async fn a_failover_repeats_nothing_and_a_lost_quorum_is_told() {

@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use meros_test_kit::until;
 use serde_json::Value;
 
 use crate::http::{list, text};
-use crate::wait::until;
 
 /// The part of each URL that must stay secret.
 pub(super) const SECRET: &str = "s3cret-path";

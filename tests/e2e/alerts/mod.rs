@@ -7,6 +7,7 @@ mod listeners;
 mod namespaces;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use self::listeners::{Hook, MailServer, Mode, SECRET};
@@ -16,7 +17,6 @@ use crate::home::Home;
 use crate::http::{Api, text};
 use crate::marathon::{deploy, sleeper};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 const TAKES_NOTHING: &str = "a receiver of alerts takes nothing";
 

@@ -1,5 +1,6 @@
 //! The receivers of a namespace, in a cluster with tokens.
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use super::listeners::{Hook, Mode, SECRET};
@@ -7,7 +8,6 @@ use super::{TAKES_NOTHING, too_large};
 use crate::access::{admin, run, send, start};
 use crate::app_waiting::check;
 use crate::home::Home;
-use crate::wait::until;
 
 #[tokio::test]
 async fn a_namespace_hears_only_of_itself_and_only_at_allowed_hosts() {

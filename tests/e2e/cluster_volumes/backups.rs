@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use meros_proto::time::Timestamp;
 use meros_sdk::http::Method;
+use meros_test_kit::{PATIENCE, until, until_within};
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -19,7 +20,6 @@ use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::running;
 use crate::process::{Ended, Process};
-use crate::wait::{PATIENCE, until, until_within};
 
 const PASSWORD: &str = "planted-password";
 const FLAGS: &[&str] = &["--anonymous-exec", "--recovery-timeout", "5mins"];

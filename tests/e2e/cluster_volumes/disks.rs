@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -10,7 +11,6 @@ use super::{all_deleted, released, status};
 use crate::app_waiting::check;
 use crate::cluster::{Role, Roles, registered};
 use crate::http::text;
-use crate::wait::until;
 
 impl Cluster {
     async fn succeeds(&self, line: &str, parts: &[&str]) {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -17,7 +18,6 @@ use crate::cluster::{AWAY, Role, Roles, registered};
 use crate::process::Process;
 use crate::scheduler::Scheduler;
 use crate::secret_tasks::{framework, has_mounts, launch, meros, prints, run};
-use crate::wait::until;
 
 /// A plugin whose volumes are folders. It doesn't answer the mount of `slow` until that is allowed.
 #[derive(Clone)]

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -14,7 +15,6 @@ use crate::http::text;
 use crate::marathon::{deploy, running};
 use crate::scheduler::Scheduler;
 use crate::secret_tasks::{framework, launch, prints, run};
-use crate::wait::until;
 
 fn folders(roles: &Roles) -> Vec<PathBuf> {
     let all = fs::read_dir(roles.home.path().join("agent-1/image-volumes-v1"));

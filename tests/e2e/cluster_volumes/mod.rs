@@ -13,11 +13,11 @@ mod nfs;
 
 use std::path::PathBuf;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use crate::home::Home;
 use crate::http::{Api, list, text};
-use crate::wait::until;
 
 /// A volume at `path`. `named` is its name, followed by options as in `db nocopy=true`.
 fn mount(path: &str, named: &str) -> Value {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use meros_sdk::http::{HttpClient, Method};
+use meros_test_kit::until;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -17,7 +18,6 @@ use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::{deploy, running};
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 /// Numbers its lines by a file outside of the volume, so a lost one leaves a gap. It doesn't end while `hold` exists.
 const WRITER: &str = "trap 'ends=1' TERM; n=$(wc -l <HOME/acknowledged); \

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 
 use super::pebble::Pebble;
@@ -9,7 +10,6 @@ use super::self_signed;
 use super::site::{Gateway, Site, loopback_address};
 use crate::access::send;
 use crate::masters::{CHANGING, leader};
-use crate::wait::until;
 
 const FAILED: &str = "the order of a certificate failed";
 const NINETY_DAYS: u64 = 90 * 86_400;

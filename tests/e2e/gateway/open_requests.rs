@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use meros_test_kit::{until, within_patience};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -16,7 +17,6 @@ use crate::home::Home;
 use crate::http::text;
 use crate::marathon::{deploy, tasks};
 use crate::masters::{CHANGING, leader};
-use crate::wait::{until, within_patience};
 
 /// Echoes a POST once its body is complete. It exits at once on SIGTERM.
 const ECHO: &str = r#"

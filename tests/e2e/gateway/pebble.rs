@@ -4,13 +4,13 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use super::self_signed;
 use super::site::{HTTP, HTTPS, curl, loopback_address};
 use crate::home::Home;
 use crate::process::Process;
-use crate::wait::until;
 
 pub(super) struct Pebble {
     ip: String,

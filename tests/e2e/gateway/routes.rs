@@ -9,13 +9,13 @@ use meros_link::gateway::{Hello, Report};
 use meros_runtime::tls::connect::MasterConnector;
 use meros_runtime::tls::identity::Identity;
 use meros_runtime::tls::{Party, enrol};
+use meros_test_kit::PATIENCE;
 use tonic::Code;
 
 use super::site::{HTTP, Site, loopback_address};
 use crate::certificates;
 use crate::cluster::Role;
 use crate::home::Home;
-use crate::wait::PATIENCE;
 
 #[tokio::test]
 async fn a_route_splits_requests_and_says_what_keeps_it_from_working() {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use meros_test_kit::until;
 use serde_json::Value;
 
 use crate::certificates::agent;
@@ -9,7 +10,6 @@ use crate::cluster::Role;
 use crate::home::Home;
 use crate::masters::three;
 use crate::process::{Ended, Process};
-use crate::wait::until;
 
 /// Each gateway has a loopback address of its own, so these are free.
 pub(super) const HTTP: u16 = 18_480;

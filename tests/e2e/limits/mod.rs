@@ -10,12 +10,12 @@ mod stored;
 use std::path::Path;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 
 use crate::cluster::Role;
 use crate::home::Home;
 use crate::http::Api;
 use crate::process::Process;
-use crate::wait::until;
 
 /// `ulimit -d`, in KiB. The threads' stacks count too, so their number is fixed.
 const CAP_KIB: usize = 500_000;

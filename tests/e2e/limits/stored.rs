@@ -1,13 +1,13 @@
 //! Definitions that were stored before there were limits.
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use serde_json::json;
 
 use super::capped;
 use crate::cluster::Roles;
 use crate::jobs::samples::Samples;
 use crate::marathon::{deployed, running};
-use crate::wait::until;
 
 #[tokio::test]
 async fn stored_definitions_over_the_limits_run_and_can_be_scaled_and_removed() {

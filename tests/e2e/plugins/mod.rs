@@ -10,6 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::PathBuf;
 use std::process::Command;
 
+use meros_test_kit::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -17,7 +18,6 @@ use crate::home::Home;
 use crate::http::{Api, list, text};
 use crate::marathon::sleeper;
 use crate::process::Process;
-use crate::wait::until;
 
 /// A directory with the plugins' generated module. `None`: this machine lacks a package.
 async fn home() -> Option<Home> {

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use meros_test_kit::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -12,7 +13,6 @@ use crate::http::text;
 use crate::leftovers::{processes_of, processes_of_task};
 use crate::marathon::{deploy, ids};
 use crate::secret_tasks::{files_in, has_mounts, prints};
-use crate::wait::until;
 
 const ROUTE: &str = "/plugins";
 

@@ -5,6 +5,7 @@ mod rsyslog;
 mod tls;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -12,7 +13,6 @@ use self::rsyslog::{MANUAL, Rsyslog};
 use crate::cluster::{AWAY, Role, Roles, assert_log_is_clean};
 use crate::marathon::{deploy, deployed, ids, sleeper};
 use crate::process::Process;
-use crate::wait::until;
 
 const FAILS: &str = "can't forward tasks' output";
 

@@ -1,10 +1,10 @@
 //! The receiver or the agent is away.
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 
 use super::{Cluster, FAILS};
 use crate::leftovers::processes_of_task;
-use crate::wait::until;
 
 const ROTATION: [&str; 2] =
     ["--container-log-max-size=16KB", "--container_disk_watch_interval=50ms"];

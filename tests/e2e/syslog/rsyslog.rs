@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 
 use crate::home::Home;
 use crate::process::Process;
-use crate::wait::until;
 
 pub(super) const MANUAL: &str = include_str!("../../../docs/reference/logs.md");
 

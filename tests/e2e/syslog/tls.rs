@@ -47,7 +47,7 @@ async fn output_waits_until_agent_and_receiver_trust_each_other() {
     let flags = flags.map(|(flag, file)| format!("--syslog-{flag}={}", home.join(file)));
     cluster.rsyslog.start_with_tls(home);
     let address = ("127.0.0.1", cluster.rsyslog.port);
-    crate::wait::until("the receiver", async || tokio::net::TcpStream::connect(address).await)
+    meros_test_kit::until("the receiver", async || tokio::net::TcpStream::connect(address).await)
         .await;
     cluster.start_agent("tls", &flags.each_ref().map(String::as_str)).await;
     cluster.deploy("/talker", "seq 3000; exec sleep 1000").await;
@@ -58,7 +58,7 @@ async fn output_waits_until_agent_and_receiver_trust_each_other() {
     cluster.rsyslog.kill().await;
     issue(&cluster.roles.home, "logs", Some(&authority));
     cluster.rsyslog.start_with_tls(&cluster.roles.home);
-    crate::wait::until("the receiver", async || tokio::net::TcpStream::connect(address).await)
+    meros_test_kit::until("the receiver", async || tokio::net::TcpStream::connect(address).await)
         .await;
     let failures =
         cluster.agent().api.get("/metrics/snapshot").await["slave/syslog_failures"].as_f64();

@@ -1,9 +1,9 @@
 //! The metrics for tools that add hosts.
 
+use meros_test_kit::until;
 use serde_json::json;
 
 use super::{SIMULATED, start};
-use crate::wait::until;
 
 #[tokio::test]
 async fn demand_is_unmet_as_far_as_its_quota_goes_until_a_host_is_added() {

@@ -3,6 +3,7 @@
 use std::fs;
 
 use meros_sdk::http::Method;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -12,7 +13,6 @@ use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::{deploy, sleeper};
 use crate::masters::{CHANGING, Masters, leader, three_with};
-use crate::wait::until;
 
 #[tokio::test]
 async fn restarts_and_deployments_are_counted_and_outlast_the_master() {

@@ -9,6 +9,7 @@ mod samples;
 use futures_util::stream;
 use meros_link::usage::usage_client::UsageClient;
 use meros_link::usage::{AppKey, AppUsage, UsageUpdate, WatchRequest};
+use meros_test_kit::{until, within_patience};
 use serde_json::Value;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
@@ -16,7 +17,6 @@ use tonic::{Status, Streaming};
 use crate::cluster::{Role, Roles, registered};
 use crate::home::Home;
 use crate::http::{Api, list};
-use crate::wait::{until, within_patience};
 
 const INTERVAL: [&str; 2] = ["--usage-interval", "300ms"];
 const SIMULATED: [&str; 4] = ["--simulate", "1", "--resources", "cpus:4;mem:2048;disk:1024"];

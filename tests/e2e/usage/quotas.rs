@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use super::start;
@@ -10,7 +11,6 @@ use crate::cluster::{AWAY, Role, Roles};
 use crate::home::Home;
 use crate::http::{list, text};
 use crate::marathon::{deploy, ids, sleeper, tasks};
-use crate::wait::until;
 
 /// An app that writes 3 MiB to each of these files. The image has the `VOLUME` /data.
 fn writer(id: &str, kind: &str, files: &str) -> Value {

@@ -5,6 +5,7 @@ use meros_link::usage::history_copies_client::HistoryCopiesClient;
 use meros_link::usage::sampling_client::SamplingClient;
 use meros_link::usage::{AgentSamples, FollowRequest, TaskSample, task_key};
 use meros_sdk::driver::Credential;
+use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
@@ -15,7 +16,6 @@ use crate::cluster::{AWAY, Role, Roles, registered};
 use crate::home::Home;
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, sleeper};
-use crate::wait::until;
 
 /// Sends one report, and returns the salt.
 async fn report(master: &Api, agent: &str, samples: AgentSamples) -> Result<u64, Status> {

@@ -1,6 +1,7 @@
 //! What real agents measure.
 
 use meros_link::usage::TaskUsage;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 
 use super::{Watcher, recorded, start, values};
@@ -8,7 +9,6 @@ use crate::cluster::Roles;
 use crate::http::{list, text};
 use crate::marathon::{deploy, deployed, sleeper};
 use crate::scheduler::{Scheduler, user};
-use crate::wait::until;
 
 /// Keeps 8 MiB, and computes in children that end.
 const BUSY: &str =

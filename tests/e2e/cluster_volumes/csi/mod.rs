@@ -10,6 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
+use meros_test_kit::until;
 use rustix::process::Signal;
 
 use crate::cluster::{AWAY, Role, Roles};
@@ -17,7 +18,6 @@ use crate::http::Api;
 use crate::process::Process;
 use crate::scheduler::Scheduler;
 use crate::secret_tasks::{framework, meros};
-use crate::wait::until;
 
 const PYTHON: &str = "/usr/bin/python3";
 

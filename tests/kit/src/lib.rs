@@ -1,9 +1,9 @@
-//! Waits for conditions with a timeout.
+//! Lets the tests of all crates wait for conditions with a timeout.
 
 use std::time::{Duration, Instant};
 
-/// Much longer than anything here takes, even on a busy machine that is three times slower.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+/// This is much longer than anything in a test takes, even on a busy machine that is three times slower.
+pub const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The pause between two checks of a condition is a tenth of the wait so far, within these bounds. On a busy
 /// machine, constant checks would take the processor from what they wait for.
@@ -14,7 +14,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 ///
 /// # Panics
 /// After [`PATIENCE`], with `what` and the last result.
-pub(crate) async fn until<T, S: std::fmt::Display>(
+pub async fn until<T, S: std::fmt::Display>(
     what: &str,
     look: impl AsyncFnMut() -> Result<T, S>,
 ) -> T {
@@ -22,7 +22,7 @@ pub(crate) async fn until<T, S: std::fmt::Display>(
 }
 
 /// The same with another timeout.
-pub(crate) async fn until_within<T, S: std::fmt::Display>(
+pub async fn until_within<T, S: std::fmt::Display>(
     patience: Duration,
     what: &str,
     mut look: impl AsyncFnMut() -> Result<T, S>,
@@ -43,7 +43,7 @@ pub(crate) async fn until_within<T, S: std::fmt::Display>(
 ///
 /// # Panics
 /// After [`PATIENCE`].
-pub(crate) async fn within_patience<T>(what: &str, event: impl Future<Output = T>) -> T {
+pub async fn within_patience<T>(what: &str, event: impl Future<Output = T>) -> T {
     let waited = tokio::time::timeout(PATIENCE, event).await;
     waited.unwrap_or_else(|_| panic!("waited {PATIENCE:?} for {what}"))
 }
