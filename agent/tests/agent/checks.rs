@@ -1,11 +1,11 @@
 //! Tasks that are looked at: real sockets, and real commands beside them.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use meros_proto::v1;
 use meros_proto::v1::TaskState::{self, *};
 use meros_proto::v1::task_status::Reason;
+use meros_test_kit::until_true;
 use tokio::net::TcpListener;
 
 use crate::host::{Host, config, shell};
@@ -63,11 +63,7 @@ async fn until_running(master: &mut Master) {
 async fn gone(pid: &Path) {
     let text = std::fs::read_to_string(pid).expect("it was written");
     let process = PathBuf::from("/proc").join(text.trim());
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while process.exists() {
-        assert!(Instant::now() < deadline, "{} is still there", process.display());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_true(&format!("the end of {}", process.display()), async || !process.exists()).await;
 }
 
 #[tokio::test]

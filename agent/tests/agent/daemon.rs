@@ -17,10 +17,9 @@ use meros_proto::containers::{
 };
 use meros_proto::ids::ContainerId;
 use meros_proto::v1;
+use meros_test_kit::PATIENCE;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
-
-use crate::master::PATIENCE;
 
 /// What a runtime is asked for.
 #[derive(Debug)]

@@ -4,14 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use meros_proto::link::{KillTask, from_master};
-
 use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
-use tokio::time::Instant;
+use meros_test_kit::until_true;
 
 use crate::host::{Host, config, shell};
-use crate::master::{Master, PATIENCE};
+use crate::master::Master;
 use crate::small_disk::SmallDisk;
 use crate::tasks::lines_of;
 
@@ -44,6 +43,11 @@ async fn until_the_reserve(master: &mut Master) {
     panic!("it never came to its reserve");
 }
 
+async fn until_there_is_room(host: &Host) {
+    let has_room = async || host.get("/metrics/snapshot").await.json()[GAUGE] == 0.0;
+    until_true("room on the disk", has_room).await;
+}
+
 #[tokio::test]
 async fn a_full_disk_stops_starts_and_nothing_else_until_there_is_room() {
     let Some(disk) = SmallDisk::mount() else { return };
@@ -69,11 +73,7 @@ async fn a_full_disk_stops_starts_and_nothing_else_until_there_is_room() {
     assert_eq!(end.message(), "Command exited with status 5");
 
     std::fs::remove_dir_all(others).expect("it is ours");
-    let deadline = Instant::now() + PATIENCE;
-    while host.get("/metrics/snapshot").await.json()[GAUGE] != 0.0 {
-        assert!(Instant::now() < deadline, "it never noticed");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until_there_is_room(&host).await;
     master.run(shell("again", "true")).await;
     assert_eq!(master.end_of("again").await.state(), TaskState::TaskFinished);
     host.leave(&mut master).await;
@@ -148,11 +148,7 @@ async fn a_disk_without_inodes_is_full_until_old_sandboxes_are_deleted() {
 
     std::fs::write(&go, "").expect("there is room elsewhere");
     assert_eq!(master.end_of("fills").await.state(), TaskState::TaskFinished);
-    let deadline = Instant::now() + PATIENCE;
-    while host.get("/metrics/snapshot").await.json()[GAUGE] != 0.0 {
-        assert!(Instant::now() < deadline, "the sandbox was never deleted");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until_there_is_room(&host).await;
     master.run(shell("again", "true")).await;
     assert_eq!(master.end_of("again").await.state(), TaskState::TaskFinished);
     host.leave(&mut master).await;

@@ -1,16 +1,17 @@
 //! Sandboxes that nobody needs any more, and those that hold too much.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use meros_agent::config::{Config, GcSettings, QuotaSettings};
 use meros_proto::resources::{ReservationFormat, Resources, Role};
 use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::Reason;
+use meros_test_kit::until_true;
 
 use crate::host::{Host, config, shell};
-use crate::master::{Master, PATIENCE};
+use crate::master::Master;
 
 #[tokio::test]
 async fn a_sandbox_goes_when_its_time_is_up_and_never_before_its_task() {
@@ -30,11 +31,7 @@ async fn a_sandbox_goes_when_its_time_is_up_and_never_before_its_task() {
     let directory = state["frameworks"][0]["executors"][0]["directory"].as_str().map(PathBuf::from);
     let directory = directory.expect("the task that runs has one");
     let executors = directory.ancestors().nth(3).expect("it lies deeper");
-    let deadline = Instant::now() + PATIENCE;
-    while executors.join("short").exists() {
-        assert!(Instant::now() < deadline, "its sandbox is still there");
-        tokio::time::sleep(interval).await;
-    }
+    until_true("the removal of its sandbox", async || !executors.join("short").exists()).await;
     assert!(directory.join("stdout").exists());
     host.leave(&mut master).await;
 }

@@ -12,13 +12,14 @@ use meros_plugin_api::Plugins;
 use meros_proto::attributes::Attributes;
 use meros_proto::resources::{Role, Scalar};
 use meros_proto::v1;
+use meros_test_kit::{PATIENCE, until_true};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::master::{Master, PATIENCE};
+use crate::master::Master;
 
 pub(crate) struct Host {
     pub(crate) address: SocketAddr,
@@ -130,12 +131,10 @@ impl Host {
 
     /// Waits until the agent knows that it is part of a cluster, or isn't any more.
     pub(crate) async fn until_registered(&self, registered: bool) {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
         let wanted = f64::from(u8::from(registered));
-        while self.get("/metrics/snapshot").await.json()["slave/registered"] != wanted {
-            assert!(tokio::time::Instant::now() < deadline, "registered={registered} never came");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let holds =
+            async || self.get("/metrics/snapshot").await.json()["slave/registered"] == wanted;
+        until_true(&format!("registered={registered}"), holds).await;
     }
 
     /// Has the agent leave while the master acknowledges what it says; everything it said.

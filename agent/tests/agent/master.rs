@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -11,6 +10,7 @@ use meros_proto::link::{self, from_agent, from_master};
 use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::wire::{self, Encoding};
+use meros_test_kit::PATIENCE;
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -18,9 +18,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
-
-/// Longer than anything here takes on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 type ToAgent = mpsc::Sender<Result<link::FromMaster, Status>>;
 type FromAgent = mpsc::UnboundedReceiver<from_agent::Message>;

@@ -1,7 +1,6 @@
 //! Agents that go and come back, and what they find.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use meros_agent::Config;
 use meros_agent::config::Recover;
@@ -10,9 +9,10 @@ use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::wire::{self, Encoding};
 use meros_runtime::log_file::faults;
+use meros_test_kit::{PATIENCE, until_true};
 
 use crate::host::{Host, config, shell};
-use crate::master::{Master, PATIENCE};
+use crate::master::Master;
 use crate::tasks::lines_of;
 
 fn id_of(register: &Register) -> Option<String> {
@@ -26,11 +26,7 @@ fn runs(pid: &str) -> bool {
 }
 
 async fn until_gone(pid: &str) {
-    let deadline = Instant::now() + PATIENCE;
-    while runs(pid) {
-        assert!(Instant::now() < deadline, "process {pid} is still there");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_true(&format!("the end of process {pid}"), async || !runs(pid)).await;
 }
 
 /// An agent in a runtime of its own, with which it can be made to crash.

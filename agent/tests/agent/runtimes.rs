@@ -8,13 +8,14 @@ use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::container_info::{DockerInfo, Type};
 use meros_proto::v1::task_status::Reason;
+use meros_test_kit::PATIENCE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use crate::daemon::{Call, Daemon, exit};
 use crate::host::{Host, config, post, shell};
-use crate::master::{Master, PATIENCE};
+use crate::master::Master;
 
 /// A task in a container of an image, on a network of its own.
 fn docker(id: &str) -> v1::TaskInfo {

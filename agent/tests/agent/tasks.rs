@@ -1,11 +1,11 @@
 //! Commands that run, end and are ended.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use meros_proto::v1;
 use meros_proto::v1::TaskState;
 use meros_proto::v1::task_status::{Reason, Source};
+use meros_test_kit::until;
 use serde_json::Value;
 
 use crate::host::{Host, shell};
@@ -157,31 +157,23 @@ async fn an_agent_that_leaves_ends_its_tasks_reports_them_and_unregisters() {
 
 /// The lines of a file that a task writes, once they are there.
 pub(crate) async fn lines_of(path: &Path, count: usize) -> Vec<String> {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
+    until(&format!("{count} lines in {}", path.display()), async || {
         let text = std::fs::read_to_string(path).unwrap_or_default();
         let lines: Vec<String> = text.lines().map(str::to_owned).collect();
-        if lines.len() == count && text.ends_with('\n') {
-            return lines;
-        }
-        assert!(
-            Instant::now() < deadline,
-            "{count} lines expected in {}: {text:?}",
-            path.display()
-        );
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+        if lines.len() == count && text.ends_with('\n') { Ok(lines) } else { Err(text) }
+    })
+    .await
 }
 
 /// The agent's state once the last acknowledgement has reached it.
 async fn settled(host: &Host) -> Value {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
+    until("a state without frameworks", async || {
         let state = host.get("/state").await.json();
         if state["frameworks"].as_array().is_some_and(Vec::is_empty) {
-            return state;
+            Ok(state)
+        } else {
+            Err(state)
         }
-        assert!(Instant::now() < deadline, "{state}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    })
+    .await
 }

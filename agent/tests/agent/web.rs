@@ -3,12 +3,10 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
 
+use meros_test_kit::until_true;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::master::PATIENCE;
 
 /// What is said to who asks for a path.
 #[derive(Debug, Clone, Copy)]
@@ -57,11 +55,8 @@ impl Server {
     }
 
     pub(crate) async fn until_asked(&self, path: &str, times: usize) {
-        let deadline = Instant::now() + PATIENCE;
-        while self.asked(path) < times {
-            assert!(Instant::now() < deadline, "{path} was not asked for {times} times");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        until_true(&format!("{times} requests for {path}"), async || self.asked(path) >= times)
+            .await;
     }
 
     fn pages(&self) -> MutexGuard<'_, HashMap<String, (Page, usize)>> {

@@ -11,10 +11,8 @@ use meros_agent::containerizer::{
 };
 use meros_launcher::tree::stat_fields;
 use meros_proto::{ids::ContainerId, v1};
+use meros_test_kit::{PATIENCE, until, until_true};
 use tokio::sync::mpsc;
-
-/// Nothing here takes longer, unless it hangs.
-const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) struct Host {
     pub(crate) containers: Containerizer,
@@ -214,7 +212,8 @@ impl Host {
     /// that this process is to be gone in the end.
     pub(crate) async fn process(&mut self, file: &str) -> i32 {
         let path = self.work.path().join(file);
-        let pid = eventually(|| fs::read_to_string(&path).ok()?.trim().parse().ok()).await;
+        let read = async || fs::read_to_string(&path).unwrap_or_default().trim().parse::<i32>();
+        let pid = until(&format!("a number in {file}"), read).await;
         self.marks.push(path);
         pid
     }
@@ -241,10 +240,10 @@ pub(crate) fn launcher_pid(work_dir: &Path) -> i32 {
 }
 
 pub(crate) async fn another_launcher(host: &Host, than: i32) {
-    eventually(|| {
-        let noted = fs::read_to_string(host.work.path().join("launcher.pid")).ok()?;
-        let pid: i32 = noted.split(' ').next()?.parse().ok()?;
-        (pid != than && is_alive(pid)).then_some(())
+    until_true("another launcher", async || {
+        let noted = fs::read_to_string(host.work.path().join("launcher.pid")).unwrap_or_default();
+        let pid = noted.split(' ').next().and_then(|pid| pid.parse::<i32>().ok());
+        pid.is_some_and(|pid| pid != than && is_alive(pid))
     })
     .await;
 }
@@ -256,7 +255,8 @@ pub(crate) fn kill(pid: i32) {
 
 pub(crate) async fn gone(pid: i32) {
     // A zombie has also closed its files.
-    eventually(|| stat_fields(pid).is_none_or(|it| it[0] == "Z").then_some(())).await;
+    until_true("the end of a process", async || stat_fields(pid).is_none_or(|it| it[0] == "Z"))
+        .await;
 }
 
 /// Whether a process exists and is not merely uncollected.
@@ -284,17 +284,4 @@ pub(crate) fn left_of(instance: &str) -> Vec<String> {
         }
     }
     left
-}
-
-/// Polls until `look` finds something.
-pub(crate) async fn eventually<T>(mut look: impl FnMut() -> Option<T>) -> T {
-    let found = async {
-        loop {
-            if let Some(found) = look() {
-                return found;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, found).await.expect("found in time")
 }

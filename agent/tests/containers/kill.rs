@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use meros_agent::containerizer::WaitStatus;
+use meros_test_kit::until_true;
 
-use crate::fixture::{Host, another_launcher, container, eventually, gone, is_alive, kill};
+use crate::fixture::{Host, another_launcher, container, gone, is_alive, kill};
 
 /// A task whose processes ignore SIGTERM: itself, a child, and a grandchild in a session of its own
 /// whose parent is gone.
@@ -155,13 +156,13 @@ async fn orphans_of_one_task_do_not_end_with_another() {
     let orphan = host.process("orphan").await;
     // It is the launcher's child by now.
     let stat = format!("/proc/{orphan}/stat");
-    eventually(|| {
+    let name_of_parent = || {
         let stat = std::fs::read_to_string(&stat).ok()?;
         let parent = stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.to_owned();
-        let name = std::fs::read_to_string(format!("/proc/{parent}/comm")).ok()?;
-        name.starts_with("meros-test").then_some(())
-    })
-    .await;
+        std::fs::read_to_string(format!("/proc/{parent}/comm")).ok()
+    };
+    let is_adopted = async || name_of_parent().is_some_and(|name| name.starts_with("meros-test"));
+    until_true("the adoption", is_adopted).await;
     host.run("b", "exit 0");
     Host::started(host.event().await);
     Host::exited(host.event().await);

@@ -3,10 +3,9 @@
 use std::{fs, path::Path, time::Duration};
 
 use meros_agent::containerizer::{ContainerEvent, Found, WaitStatus};
+use meros_test_kit::until_true;
 
-use crate::fixture::{
-    Host, Leave, another_launcher, container, eventually, gone, is_alive, kill, shell,
-};
+use crate::fixture::{Host, Leave, another_launcher, container, gone, is_alive, kill, shell};
 
 /// Linux 6.15 and later keep the exit status of a process for those who hold it.
 fn kernel_keeps_status() -> bool {
@@ -153,9 +152,9 @@ async fn launches_that_the_launcher_died_over_either_run_or_failed() {
         }
         // It may have said all that there was to say before it died: then its death isn't known yet.
         let (noted, dead) = (host.work.path().join("launcher.pid"), format!("{launcher} "));
-        eventually(|| {
-            let noted = fs::read_to_string(&noted).ok()?;
-            (!noted.is_empty() && !noted.starts_with(&dead)).then_some(())
+        until_true("another launcher", async || {
+            let noted = fs::read_to_string(&noted).unwrap_or_default();
+            !noted.is_empty() && !noted.starts_with(&dead)
         })
         .await;
         host.running("new", "sleep 1000").await;

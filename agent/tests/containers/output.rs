@@ -5,10 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
+use meros_test_kit::until_true;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use crate::fixture::{
-    Host, Leave, another_launcher, container, eventually, gone, is_root, kill, launcher_pid, shell,
+    Host, Leave, another_launcher, container, gone, is_root, kill, launcher_pid, shell,
 };
 
 fn wait_for(file: &str) -> String {
@@ -30,7 +31,10 @@ async fn finished(host: &mut Host) {
 /// Also checks that no pipe is left.
 async fn stop(host: Host) {
     let pipes = host.work.path().join("output-v1");
-    eventually(|| fs::read_dir(&pipes).expect("it exists").next().is_none().then_some(())).await;
+    until_true("the removal of the pipes", async || {
+        fs::read_dir(&pipes).expect("it exists").next().is_none()
+    })
+    .await;
     host.stop().await;
 }
 
@@ -81,16 +85,16 @@ async fn what_is_written_without_agent_and_launcher_reaches_the_sandbox() {
         let script =
             format!("seq 5; {go}; seq 6 1000; touch $WORK/written; {end}; seq 1001 300000");
         host.running("a", &script).await;
-        eventually(|| (host.output("a") == numbers(5)).then_some(())).await;
+        until_true("5 lines", async || host.output("a") == numbers(5)).await;
         let meanwhile = async |work_dir: &Path| {
             let launcher = launcher_pid(work_dir);
             kill(launcher);
             gone(launcher).await;
             create(work_dir, "go");
-            eventually(|| work_dir.join("written").exists().then_some(())).await;
+            until_true("the mark", async || work_dir.join("written").exists()).await;
         };
         let (mut host, _) = host.replaced(Leave::Detached, meanwhile, |_| {}).await;
-        eventually(|| (host.output("a") == numbers(1000)).then_some(())).await;
+        until_true("1000 lines", async || host.output("a") == numbers(1000)).await;
         // Again, now with an agent.
         let launcher = host.launcher();
         kill(launcher);
@@ -107,7 +111,7 @@ async fn the_last_words_of_a_task_whose_launcher_died_are_kept_when_the_agent_st
     let mut host = Host::start_with(|config| config.stop_grace = Duration::from_secs(20)).await;
     let script = "trap 'sleep 0.3; echo bye; exit' TERM; echo hello; while :; do sleep 0.05; done";
     host.running("a", script).await;
-    eventually(|| (host.output("a") == "hello\n").then_some(())).await;
+    until_true("the greeting", async || host.output("a") == "hello\n").await;
     let launcher = host.launcher();
     kill(launcher);
     another_launcher(&host, launcher).await;
@@ -148,7 +152,7 @@ async fn a_full_disk_blocks_no_task_and_logging_goes_on_once_there_is_room() {
         "head -c 1M /dev/zero > large; seq 1000000 && touch $WORK/written; {go}; echo again"
     );
     host.running("a", &script).await;
-    eventually(|| host.work.path().join("written").exists().then_some(())).await;
+    until_true("the mark", async || host.work.path().join("written").exists()).await;
     rustix::mount::mount_remount(&disk, MountFlags::empty(), c"size=4m").expect("it is mounted");
     create(host.work.path(), "go");
     finished(&mut host).await;

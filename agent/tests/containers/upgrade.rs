@@ -9,8 +9,9 @@ use std::{
 };
 
 use meros_agent::containerizer::{ContainerEvent, Found, WaitStatus};
+use meros_test_kit::until_true;
 
-use crate::fixture::{Host, Leave, another_launcher, container, eventually, exec, is_alive};
+use crate::fixture::{Host, Leave, another_launcher, container, exec, is_alive};
 
 /// A copy of the launcher: to the agent another build.
 fn copy_of_launcher(host: &Host) -> PathBuf {
@@ -26,7 +27,7 @@ fn executable(pid: i32) -> u64 {
 
 pub(crate) async fn upgraded(launcher: i32, exe: &PathBuf) {
     let wanted = fs::metadata(exe).expect("it was copied").ino();
-    eventually(|| (executable(launcher) == wanted).then_some(())).await;
+    until_true("the new executable", async || executable(launcher) == wanted).await;
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use std::path::Path;
 use clap::Parser;
 use meros_agent::{Config, Flags, RunError, run};
 use meros_plugin_api::Plugins;
+use meros_test_kit::PATIENCE;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -13,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::master::{Master, PATIENCE};
+use crate::master::Master;
 
 pub(crate) struct Herd {
     pub(crate) address: SocketAddr,

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use meros_proto::v1::{self, TaskState};
 use meros_proto::wire::{self, Encoding};
+use meros_test_kit::until;
 
 use crate::herd::{Herd, config};
 use crate::master::Master;
@@ -146,14 +147,10 @@ async fn a_new_process_takes_up_every_agent_with_its_id_and_its_tasks() {
 
 /// An agent's state, once it knows that it was taken in.
 async fn until_known_as(herd: &Herd, number: u32, id: &str) -> serde_json::Value {
-    let deadline = Instant::now() + crate::master::PATIENCE;
-    loop {
+    until(&format!("the id {id}"), async || {
         let (status, state) = herd.get(&format!("/slave({number})/state")).await;
         assert_eq!(status, 200);
-        if state["id"] == id {
-            return state;
-        }
-        assert!(Instant::now() < deadline, "{state}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+        if state["id"] == id { Ok(state) } else { Err(state) }
+    })
+    .await
 }

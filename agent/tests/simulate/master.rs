@@ -11,6 +11,7 @@ use meros_proto::link::agent_link_server::{AgentLink, AgentLinkServer};
 use meros_proto::link::{self, from_agent, from_master};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
+use meros_test_kit::PATIENCE;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -18,9 +19,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
-
-/// Longer than anything here takes on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 type ToAgent = mpsc::Sender<Result<link::FromMaster, Status>>;
 /// What was said, and the way back to who said it.

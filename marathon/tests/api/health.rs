@@ -4,16 +4,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use meros_proto::v1::TaskState::{TaskKilled, TaskRunning, TaskStarting};
+use meros_proto::v1::TaskState::TaskKilled;
 use meros_proto::v1::scheduler::call::Type;
-use meros_sdk::testing::FakeMaster;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::http_client::{open, send};
-use crate::role::{Marathon, read_until, start};
+use crate::cluster::{FakeCluster, OFFERED};
+use crate::http_client::open;
+use crate::role::read_until;
 
 /// The agent, by its id and by its host name.
 const HOST: &str = "127.0.0.1";
@@ -49,48 +48,11 @@ impl Task {
     }
 }
 
-struct Cluster {
-    master: FakeMaster,
-    marathon: Marathon,
-    _work_dir: TempDir,
-}
-
-impl Cluster {
-    /// Starts a Marathon that is offered all that `app` needs.
-    async fn with(app: &Value) -> Self {
-        let master = FakeMaster::start().await;
-        master.run_tasks(&[TaskStarting, TaskRunning]);
-        let work_dir = TempDir::new().expect("a directory");
-        let marathon = start(&work_dir, &master.address()).await;
-        let answer = send(&marathon.address, "POST", "/v2/apps", &[], &app.to_string()).await;
-        assert_eq!(answer.status, 201, "{}", answer.text());
-        let cluster = Self { master, marathon, _work_dir: work_dir };
-        cluster.offer("offer-1").await;
-        cluster
-    }
-
-    async fn offer(&self, id: &str) {
-        self.master.next_call(Type::Revive).await;
-        self.master.offer(id, HOST, "cpus:4;mem:4096;disk:4096;ports:[31000-31010]");
-    }
-
-    async fn get(&self, path: &str) -> Value {
-        let answer = send(&self.marathon.address, "GET", path, &[], "").await;
-        serde_json::from_slice(&answer.body).expect("JSON")
-    }
-
-    /// Asks again and again until the answer is as wanted.
-    async fn until(&self, path: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        let mut last = Value::Null;
-        for _ in 0..1_000 {
-            last = self.get(path).await;
-            if wanted(&last) {
-                return last;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-        panic!("{path} never became what was waited for: {last}");
-    }
+/// Starts a Marathon that is offered all that `app` needs.
+async fn launch(app: &Value) -> FakeCluster {
+    let cluster = FakeCluster::with_app(&app.to_string()).await;
+    cluster.offer("offer-1", HOST, OFFERED).await;
+    cluster
 }
 
 fn app(port: u16, field: &str, check: Value) -> Value {
@@ -107,9 +69,9 @@ async fn a_task_that_answers_is_healthy_and_one_that_fails_too_often_is_killed_a
     let task = Task::start(200).await;
     let check = json!({
         "port": task.port, "path": "/up", "intervalSeconds": 1, "timeoutSeconds": 1,
-        "gracePeriodSeconds": 60, "maxConsecutiveFailures": 1,
+        "gracePeriodSeconds": 600, "maxConsecutiveFailures": 1,
     });
-    let cluster = Cluster::with(&app(0, "healthChecks", check)).await;
+    let cluster = launch(&app(0, "healthChecks", check)).await;
     let healthy = |answer: &Value| answer["app"]["tasksHealthy"] == 1;
     let deployed = |answer: &Value| answer["app"]["deployments"] == json!([]);
     let app = cluster.until("/v2/apps/web", deployed).await["app"].take();
@@ -144,7 +106,7 @@ async fn a_task_that_answers_is_healthy_and_one_that_fails_too_often_is_killed_a
     assert!(text.contains(&format!("\"taskId\":\"{killed}\"")), "{text}");
     task.answers(200);
     cluster.master.update(&killed, HOST, TaskKilled);
-    cluster.offer("offer-2").await;
+    cluster.offer("offer-2", HOST, OFFERED).await;
     let next = killed.replace("._app.1", "._app.2");
     let replaced =
         |answer: &Value| healthy(answer) && answer["app"]["tasks"][0]["id"] == next.as_str();
@@ -156,7 +118,7 @@ async fn a_task_that_answers_is_healthy_and_one_that_fails_too_often_is_killed_a
 async fn a_port_that_takes_connections_is_healthy() {
     let task = Task::start(500).await;
     let check = json!({"protocol": "TCP", "port": task.port, "intervalSeconds": 1});
-    let cluster = Cluster::with(&app(0, "healthChecks", check)).await;
+    let cluster = launch(&app(0, "healthChecks", check)).await;
     cluster.until("/v2/apps/web", |answer| answer["app"]["tasksHealthy"] == 1).await;
     cluster.marathon.stop().await;
 }
@@ -170,15 +132,8 @@ async fn a_deployment_waits_until_its_task_says_that_it_is_ready() {
     });
     let mut app = app(task.port, "readinessChecks", check);
     app["requirePorts"] = json!(true);
-    let master = FakeMaster::start().await;
-    master.run_tasks(&[TaskStarting, TaskRunning]);
-    let work_dir = TempDir::new().expect("a directory");
-    let marathon = start(&work_dir, &master.address()).await;
-    let answer = send(&marathon.address, "POST", "/v2/apps", &[], &app.to_string()).await;
-    assert_eq!(answer.status, 201, "{}", answer.text());
-    master.next_call(Type::Revive).await;
-    master.offer("offer-1", HOST, &format!("cpus:4;mem:4096;ports:[{0}-{0}]", task.port));
-    let cluster = Cluster { master, marathon, _work_dir: work_dir };
+    let cluster = FakeCluster::with_app(&app.to_string()).await;
+    cluster.offer("offer-1", HOST, &format!("cpus:4;mem:4096;ports:[{0}-{0}]", task.port)).await;
 
     let results = |answer: &Value| answer[0]["currentActions"][0]["readinessCheckResults"].clone();
     let asked = |answer: &Value| results(answer)[0]["lastResponse"].is_object();

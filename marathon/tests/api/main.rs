@@ -1,6 +1,7 @@
 //! The REST API over the real core and store. Here no master is to be found: what is stored, shown
 //! and refused. What a master brings about is in [`with_master`].
 
+mod cluster;
 mod documentation;
 mod formats;
 mod health;

@@ -1,57 +1,29 @@
 //! What a master brings about: launches, kills, failures, and coming back after a restart.
 
-use std::time::Duration;
-
-use meros_proto::v1::TaskState::{TaskFailed, TaskKilled, TaskRunning, TaskStarting};
+use meros_proto::v1::TaskState::{TaskFailed, TaskKilled};
 use meros_proto::v1::scheduler::call::Type;
-use meros_sdk::testing::FakeMaster;
 use serde_json::Value;
-use tempfile::TempDir;
 
+use crate::cluster::{FakeCluster, OFFERED};
 use crate::http_client::{open, send};
-use crate::role::{Marathon, read_until, start};
+use crate::role::{read_until, start};
 use crate::transcript;
 
-const OFFERED: &str = "cpus:4;mem:4096;disk:4096;ports:[31000-31010]";
-
-/// A Marathon and its master, with the app `/web` of two instances running.
-struct Cluster {
-    master: FakeMaster,
-    marathon: Marathon,
-    work_dir: TempDir,
-}
-
-async fn with_web() -> Cluster {
-    let master = FakeMaster::start().await;
-    master.run_tasks(&[TaskStarting, TaskRunning]);
-    let work_dir = TempDir::new().expect("a directory");
-    let marathon = start(&work_dir, &master.address()).await;
-    post(&marathon, r#"{"id": "/web", "cmd": "sleep 100", "cpus": 0.5, "instances": 2}"#).await;
-    master.next_call(Type::Revive).await;
-    master.offer("offer-1", "agent-1", OFFERED);
-    let cluster = Cluster { master, marathon, work_dir };
+/// Starts a Marathon and its master, with the app `/web` of two instances running.
+async fn with_web() -> FakeCluster {
+    let app = r#"{"id": "/web", "cmd": "sleep 100", "cpus": 0.5, "instances": 2}"#;
+    let cluster = FakeCluster::with_app(app).await;
+    cluster.offer("offer-1", "agent-1", OFFERED).await;
     cluster.settled(|app| app["tasksRunning"] == 2).await;
     cluster
 }
 
-async fn post(marathon: &Marathon, app: &str) {
-    let answer = send(&marathon.address, "POST", "/v2/apps", &[], app).await;
-    assert_eq!(answer.status, 201, "{}", answer.text());
-}
-
-impl Cluster {
+impl FakeCluster {
     /// Waits until no deployment changes `/web` and it is as wanted; gives it.
     async fn settled(&self, wanted: impl Fn(&Value) -> bool) -> Value {
-        for _ in 0..500 {
-            let answer = send(&self.marathon.address, "GET", "/v2/apps/web", &[], "").await;
-            let mut found: Value = serde_json::from_slice(&answer.body).expect("JSON");
-            let app = found["app"].take();
-            if app["deployments"] == Value::Array(Vec::new()) && wanted(&app) {
-                return app;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        panic!("/web did not settle");
+        let is_settled =
+            |app: &Value| app["deployments"] == Value::Array(Vec::new()) && wanted(app);
+        self.until("/v2/apps/web", |answer| is_settled(&answer["app"])).await["app"].take()
     }
 
     /// The ids of the tasks of `/web`.
@@ -87,8 +59,7 @@ async fn a_killed_task_is_replaced_by_the_next_incarnation_of_its_instance() {
     let named = call.kill.and_then(|kill| kill.task_id?.value);
     assert_eq!(named.as_deref(), Some(task.as_str()));
     cluster.master.update(&task, "agent-1", TaskKilled);
-    cluster.master.next_call(Type::Revive).await;
-    cluster.master.offer("offer-2", "agent-1", OFFERED);
+    cluster.offer("offer-2", "agent-1", OFFERED).await;
     let next = task.replace("._app.1", "._app.2");
     cluster
         .settled(|app| app["tasksRunning"] == 2 && app["tasks"].to_string().contains(next.as_str()))
@@ -98,20 +69,15 @@ async fn a_killed_task_is_replaced_by_the_next_incarnation_of_its_instance() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_docker_app_is_launched_on_the_ports_that_its_task_then_shows() {
-    let master = FakeMaster::start().await;
-    master.run_tasks(&[TaskStarting, TaskRunning]);
-    let work_dir = TempDir::new().expect("a directory");
-    let marathon = start(&work_dir, &master.address()).await;
     let app = r#"{
         "id": "/web", "cpus": 0.5,
         "container": {"docker": {"image": "nginx", "network": "BRIDGE", "portMappings": [
             {"containerPort": 80, "servicePort": 10080}, {"containerPort": 443, "hostPort": 31005}
         ]}}
     }"#;
-    post(&marathon, app).await;
-    master.next_call(Type::Revive).await;
-    master.offer("offer-1", "agent-1", OFFERED);
-    let call = master.next_call(Type::Accept).await;
+    let cluster = FakeCluster::with_app(app).await;
+    cluster.offer("offer-1", "agent-1", OFFERED).await;
+    let call = cluster.master.next_call(Type::Accept).await;
     let operations = call.accept.expect("its body").operations;
     let launched = operations.into_iter().filter_map(|operation| operation.launch);
     let tasks: Vec<_> = launched.flat_map(|launch| launch.task_infos).collect();
@@ -122,7 +88,6 @@ async fn a_docker_app_is_launched_on_the_ports_that_its_task_then_shows() {
         docker.port_mappings.iter().map(|port| (port.container_port(), port.host_port())).collect();
     assert_eq!((ports[0].0, ports[1]), (80, (443, 31_005)));
 
-    let cluster = Cluster { master, marathon, work_dir };
     let app = cluster.settled(|app| app["tasksRunning"] == 1).await;
     assert_eq!(app["tasks"][0]["ports"], serde_json::json!([ports[0].1, 31_005]));
     let tasks = send(&cluster.marathon.address, "GET", "/v2/tasks", &[], "").await;
@@ -163,19 +128,13 @@ async fn a_failure_is_shown_and_told_and_delays_the_next_launch() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_launch_that_the_master_refuses_is_tried_again() {
-    let master = FakeMaster::start().await;
-    master.run_tasks(&[TaskStarting, TaskRunning]);
-    let work_dir = TempDir::new().expect("a directory");
-    let marathon = start(&work_dir, &master.address()).await;
-    post(&marathon, r#"{"id": "/web", "cmd": "sleep 100", "cpus": 0.5, "backoffSeconds": 0}"#)
-        .await;
-    master.next_call(Type::Revive).await;
-    master.answer_call(400, "no such offer");
-    master.offer("offer-1", "agent-1", OFFERED);
-    master.next_call(Type::Accept).await;
-    master.next_call(Type::Revive).await;
-    master.offer("offer-2", "agent-1", OFFERED);
-    let cluster = Cluster { master, marathon, work_dir };
+    let app = r#"{"id": "/web", "cmd": "sleep 100", "cpus": 0.5, "backoffSeconds": 0}"#;
+    let cluster = FakeCluster::with_app(app).await;
+    cluster.master.next_call(Type::Revive).await;
+    cluster.master.answer_call(400, "no such offer");
+    cluster.master.offer("offer-1", "agent-1", OFFERED);
+    cluster.master.next_call(Type::Accept).await;
+    cluster.offer("offer-2", "agent-1", OFFERED).await;
     cluster.settled(|app| app["tasksRunning"] == 1).await;
     cluster.marathon.stop().await;
 }
@@ -195,7 +154,7 @@ async fn a_stop_leaves_the_tasks_alone_and_a_start_comes_back_as_the_same_framew
     let marathon = start(&cluster.work_dir, &cluster.master.address()).await;
     let second = cluster.master.next_call(Type::Subscribe).await;
     assert!(second.framework_id.is_some(), "it has an id by now");
-    let cluster = Cluster { marathon, ..cluster };
+    let cluster = FakeCluster { marathon, ..cluster };
     cluster.settled(|app| app["tasksRunning"] == 2).await;
     assert_eq!(cluster.tasks().await, tasks);
     cluster.marathon.stop().await;

@@ -8,11 +8,10 @@ use meros_proto::link::{self, FromAgent, FromMaster, from_agent, from_master};
 use meros_proto::resources::{ReservationFormat, Resources, Role};
 use meros_proto::v1;
 use meros_proto::wire::{self, Encoding};
+use meros_test_kit::PATIENCE;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-
-use crate::master::PATIENCE;
 
 pub(crate) struct FakeAgent {
     send: mpsc::Sender<FromAgent>,

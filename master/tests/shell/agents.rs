@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use meros_proto::link::{self, from_agent, from_master};
+use meros_test_kit::until_true;
 use serde_json::json;
 
 use crate::agent::{FakeAgent, registration};
 use crate::http;
-use crate::master::{TestMaster, eventually};
+use crate::master::TestMaster;
 
 #[tokio::test]
 async fn both_sides_say_hello_first() {
@@ -133,9 +134,9 @@ async fn a_closed_link_disconnects_the_agent() {
     assert_eq!(slaves["slaves"][0]["attributes"]["rack"], "r1");
     assert_eq!(slaves["slaves"][0]["pid"], "slave(1)@127.0.0.1:5051");
     drop(agent);
-    eventually("the hang-up is noticed", async || {
+    until_true("an inactive agent", async || {
         let metrics = http::get(master.address, "/metrics/snapshot").await.json();
-        (metrics["master/slaves_active"] == 0.0).then_some(())
+        metrics["master/slaves_active"] == 0.0
     })
     .await;
     master.stop().await;

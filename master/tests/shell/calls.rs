@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meros_plugin_api::Plugins;
 use meros_plugin_api::authn::{Authenticated, Authenticator, Claims, Realm};
+use meros_test_kit::until;
 use serde_json::json;
 
 use crate::http::{self, Answer, subscribe};
@@ -108,9 +109,9 @@ async fn a_framework_whose_stream_broke_is_not_subscribed() {
     let stream_id = stream.stream_id().to_owned();
     drop(stream);
     let call = json!({"type": "REVIVE", "framework_id": {"value": id}});
-    let refused = crate::master::eventually("the hang-up is noticed", async || {
+    let refused = until("a refusal", async || {
         let answer = http::call(master.address, Some(&stream_id), &call).await;
-        (answer.status != 202).then_some(answer)
+        if answer.status == 202 { Err(answer.status) } else { Ok(answer) }
     });
     let refused = refused.await;
     assert_eq!((refused.status, refused.text().as_str()), (403, "Framework is not subscribed"));

@@ -6,11 +6,12 @@ use std::path::Path;
 use meros_proto::cluster_version::ClusterVersion;
 use meros_proto::state::ListRequest;
 use meros_proto::state::state_store_client::StateStoreClient;
+use meros_test_kit::until;
 use serde_json::{Value, json};
 use tonic::transport::Channel;
 
 use crate::http;
-use crate::master::{TestMaster, eventually};
+use crate::master::TestMaster;
 
 #[path = "../../../tests/formats/samples.rs"]
 mod samples;
@@ -149,9 +150,9 @@ async fn a_master_whose_others_were_removed_leads_again() {
     for release in Samples::of_all_releases() {
         let work_dir = release.unpack("shrunk");
         let master = TestMaster::start_in(work_dir.path(), 0).await.expect("it starts");
-        let weights = eventually("the master leads", async || {
+        let weights = until("a leading master", async || {
             let answer = http::get(master.address, "/weights").await;
-            (answer.status == 200).then(|| answer.json())
+            if answer.status == 200 { Ok(answer.json()) } else { Err(answer.status) }
         });
         assert_eq!(weights.await, json!([{"role": "db", "weight": 2.5}]));
         master.stop().await;

@@ -6,11 +6,10 @@ use std::net::SocketAddr;
 use meros_proto::recordio;
 use meros_proto::v1::scheduler::Event;
 use meros_proto::wire::{self, Encoding};
+use meros_test_kit::PATIENCE;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-
-use crate::master::PATIENCE;
 
 /// A response's status and headers, with names in lower case.
 #[derive(Debug)]

@@ -2,16 +2,13 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::time::Duration;
 
 use meros_master::{Bound, Config, Flags, RunError, run};
 use meros_plugin_api::Plugins;
+use meros_test_kit::PATIENCE;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-/// The timeout for everything that a test waits for.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) struct TestMaster {
     pub(crate) address: SocketAddr,
@@ -78,17 +75,5 @@ impl TestMaster {
             .expect("it stops in time")
             .expect("no panic")
             .expect("it stops in order");
-    }
-}
-
-/// Waits until `check` returns something.
-pub(crate) async fn eventually<T>(what: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = check().await {
-            return found;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "never happened: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -4,11 +4,12 @@
 use meros_master::RunError;
 use meros_proto::wire::{self, Encoding};
 use meros_proto::{link, v1};
+use meros_test_kit::until_true;
 use serde_json::{Value, json};
 
 use crate::agent::{FakeAgent, registration};
 use crate::http::{self, Subscription, subscribe};
-use crate::master::{TestMaster, eventually};
+use crate::master::TestMaster;
 
 /// The `FrameworkInfo` for the first and later subscriptions.
 fn info(id: Option<&str>) -> Value {
@@ -126,9 +127,9 @@ async fn a_removed_framework_stays_removed_after_a_crash() {
     let id = stream.framework_id().await;
     // The framework has no failover timeout, so disconnecting removes it.
     drop(stream);
-    eventually("the framework is removed", async || {
+    until_true("the removal of the framework", async || {
         let state = http::get(master.address, "/state").await.json();
-        (state["completed_frameworks"][0]["id"] == id.as_str()).then_some(())
+        state["completed_frameworks"][0]["id"] == id.as_str()
     })
     .await;
     let left = master.kill(dir.path()).await;

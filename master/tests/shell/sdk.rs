@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use meros_sdk::election::{Election, Leader};
 use meros_sdk::state::{Expect, Masters, StateError, Transaction, contract};
+use meros_test_kit::PATIENCE;
 
-use crate::master::{PATIENCE, TestMaster};
+use crate::master::TestMaster;
 
 fn store(master: &TestMaster) -> Masters {
     Masters::new(&[master.address.to_string()], "test", None).expect("an address")

@@ -8,10 +8,11 @@ use meros_proto::state::{
     Change, CommitRequest, Conflict, EndLeaseRequest, GetRequest, KeepAliveRequest, ListRequest,
     Put, WatchRequest, change, commit_request,
 };
+use meros_test_kit::PATIENCE;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::master::{PATIENCE, TestMaster};
+use crate::master::TestMaster;
 
 async fn client(master: &TestMaster) -> StateStoreClient<Channel> {
     let url = format!("http://{}", master.address);

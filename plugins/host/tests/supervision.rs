@@ -6,12 +6,12 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use meros_plugin_host::supervision::{
     Description, Folder, Plugins, Program, Protocol, Socket, State, end_all,
 };
+use meros_test_kit::until_true;
 use tempfile::TempDir;
 
 /// Starts a child, and writes the ids of both processes and its variables.
@@ -72,7 +72,7 @@ impl Host {
     /// The processes of the next start of the plugin `a`.
     async fn started(&self) -> Vec<String> {
         let file = self.state("data/pids");
-        until("a start", || file.exists()).await;
+        until_true("a start", async || file.exists()).await;
         let pids = fs::read_to_string(&file).expect("it exists");
         fs::remove_file(file).expect("it exists");
         pids.split_whitespace().map(str::to_owned).collect()
@@ -85,14 +85,6 @@ fn set_mode(path: &Path, mode: u32) {
 
 fn lives(pid: &String) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|it| !it.is_empty())
-}
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < Duration::from_secs(60), "waited too long for {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 #[test]
@@ -145,9 +137,9 @@ async fn a_replaced_or_removed_program_leaves_no_process() {
     assert!(variables.contains("SOCKET=") && !variables.contains("CARGO"), "{variables}");
     host.install("plugins/a");
     let second = host.started().await;
-    until("the end of the first", || !first.iter().any(lives)).await;
+    until_true("the end of the first", async || !first.iter().any(lives)).await;
     fs::remove_file(file).expect("it is there");
-    until("the end of the second", || !second.iter().any(lives)).await;
+    until_true("the end of the second", async || !second.iter().any(lives)).await;
     assert!(plugins.all().is_empty());
 }
 
@@ -163,18 +155,18 @@ async fn the_next_role_takes_a_process_over_or_ends_it() {
 
     let plugins = host.start();
     let status = || plugins.get("a").expect("it is installed").status();
-    until("the check", || status().state == State::Running).await;
+    until_true("the check", async || status().state == State::Running).await;
     assert_eq!(status().pid.map(|it| it.to_string()).as_ref(), pids.first());
     plugins.detach().await;
 
     fs::remove_file(file).expect("it is there");
     let plugins = host.start();
-    until("the end of what was removed meanwhile", || !pids.iter().any(lives)).await;
+    until_true("the end of what was removed meanwhile", async || !pids.iter().any(lives)).await;
     host.install("plugins/a");
     let pids = host.started().await;
     plugins.detach().await;
     end_all(&host.at("work")).await;
-    until("the end of all", || !pids.iter().any(lives)).await;
+    until_true("the end of all", async || !pids.iter().any(lives)).await;
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
 //! The choice of instances, retries, and waiting for an app to start.
 
 use meros_link::gateway::{Instance, Route, Update};
+use meros_test_kit::until_true;
 
 use crate::app::{closed, echo, manual, serve};
-use crate::client::{OK, eventually, get, soon, with_body};
+use crate::client::{OK, get, soon, with_body};
 use crate::leader::route;
 use crate::limits::http2;
 use crate::site::{Site, route_with};
@@ -99,9 +100,10 @@ async fn failing_instances_are_skipped_until_they_work() {
         assert!(site.ask(with_body("POST", "shop.test", &body)).await.body == body);
     }
     serve(socket, "b");
-    eventually(async || site.shares(4).await == "a=2 b=2").await;
+    until_true("equal shares", async || site.shares(4).await == "a=2 b=2").await;
     site.put(vec![], vec![echo("shop", "sick")]).await;
-    eventually(async || !site.shares(9).await.contains("sick")).await;
+    until_true("no requests to the sick instance", async || !site.shares(9).await.contains("sick"))
+        .await;
 }
 
 #[tokio::test]

@@ -5,11 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::client::SendRequest;
 use http::Request;
+use meros_test_kit::until_true;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
 use crate::app::{echo, manual};
-use crate::client::{Wire, eventually, get, soon, with_body};
+use crate::client::{Wire, get, soon, with_body};
 use crate::leader::route;
 use crate::site::{Site, route_with};
 
@@ -121,7 +122,7 @@ async fn a_client_that_keeps_resetting_streams_is_disconnected() {
     for _ in 0..5 {
         assert_eq!(round().await.unwrap().status(), 404);
     }
-    eventually(async || round().await.is_err()).await;
+    until_true("the end of the connection", async || round().await.is_err()).await;
 }
 
 #[tokio::test]
@@ -167,9 +168,9 @@ async fn a_rule_limits_bodies_and_the_rate_of_each_client() {
     let (site, _) = Site::with("", vec![limited], vec![echo("shop", "a")]).await;
     assert_eq!(site.ask(with_body("PUT", "shop.test", "123")).await.status, 200);
     assert_eq!(site.ask(with_body("PUT", "shop.test", "1234")).await.status, 413);
-    eventually(async || site.get("shop.test").await.status == 429).await;
+    until_true("a refusal", async || site.get("shop.test").await.status == 429).await;
     assert_eq!(Wire::open(2, site.http).await.ask(get("shop.test", &[])).await.status, 200);
-    eventually(async || site.get("shop.test").await.status == 200).await;
+    until_true("the end of the refusals", async || site.get("shop.test").await.status == 200).await;
 }
 
 #[tokio::test]
@@ -187,6 +188,6 @@ async fn connections_are_limited_for_each_client_and_in_all() {
         first.reply().await;
         assert_eq!([serves(1).await, serves(2).await], [false, serves_others]);
         drop(first);
-        eventually(async || serves(1).await).await;
+        until_true("a free connection", async || serves(1).await).await;
     }
 }

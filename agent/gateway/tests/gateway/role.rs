@@ -5,10 +5,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use meros_link::gateway::{Cluster, Instance, Update};
+use meros_test_kit::until_true;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::app::{echo, manual};
-use crate::client::{OK, eventually, get, soon, with_body};
+use crate::client::{OK, get, soon, with_body};
 use crate::leader::{Leader, certificate, route};
 use crate::limits::http2;
 use crate::protocols::{SWITCH, UPGRADE};
@@ -38,9 +39,9 @@ async fn ports_are_open_only_while_they_are_needed_and_free() {
     let cluster = Cluster { published_ports: vec![site.http.port().into()], ..Cluster::default() };
     site.leader.send(Update { cluster: Some(cluster), ..Update::default() }).await;
     site.reports_problem("an app publishes port").await;
-    eventually(async || open().await == [false, true]).await;
+    until_true("the first port to close", async || open().await == [false, true]).await;
     site.leader.send(Update { reset: true, ..Update::default() }).await;
-    eventually(async || open().await == [false, false]).await;
+    until_true("both ports to close", async || open().await == [false, false]).await;
 }
 
 #[tokio::test]
@@ -138,7 +139,7 @@ async fn upgrades_under_load_fail_no_request() {
             assert_eq!(next.status, gateway.status);
             std::mem::replace(&mut gateway, next).ended().await;
             answers.set(0);
-            eventually(async || answers.get() > 50).await;
+            until_true("answers of the next gateway", async || answers.get() > 50).await;
         }
     };
     tokio::select! {
@@ -170,7 +171,10 @@ async fn a_replaced_gateway_keeps_its_streams_and_follows_updates() {
     site.leader
         .until(|seen| seen.reports.iter().flat_map(|it| &it.state).any(|it| it.draining))
         .await;
-    eventually(async || multiplexed.clone().ready().await.is_err_and(|it| it.is_go_away())).await;
+    until_true("a GOAWAY", async || {
+        multiplexed.clone().ready().await.is_err_and(|it| it.is_go_away())
+    })
+    .await;
     site.put(vec![], vec![echo("shop", "a")]).await;
     assert_eq!(soon(waiting).await.unwrap().status(), 200);
     client.send("still here").await;

@@ -1,9 +1,9 @@
 //! The limits of connection tracking.
 
 use meros_agent_network::guard_conntrack;
+use meros_test_kit::block_until;
 
 use crate::lab::Lab;
-use crate::namespace::until;
 
 const CLOSE_WAIT: &str = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait";
 
@@ -21,6 +21,6 @@ fn the_timeout_of_half_closed_connections_is_raised_and_never_lowered() {
         let _entered = runtime.enter();
         let _guard = guard_conntrack();
         host.shell(&format!("echo 60 > {CLOSE_WAIT}"));
-        until("the timeout is restored", || host.shell(&read) == "3600");
+        block_until("the timeout is restored", || host.shell(&read) == "3600");
     });
 }

@@ -3,9 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use meros_proto::networks::Network;
+use meros_test_kit::block_until;
 
 use crate::lab::{Lab, OUTSIDE, at};
-use crate::namespace::until;
 use crate::traffic::{Client, check};
 
 #[test]
@@ -140,7 +140,7 @@ fn traffic_stops_while_the_rules_are_flushed_and_resumes_after_each_loss() {
     }
     for loss in ["iptables --flush FORWARD", "iptables --flush INPUT"] {
         lab.hosts[0].disturb(loss);
-        until(loss, || lab.hosts[0].state() == intact);
+        block_until(loss, || lab.hosts[0].state() == intact);
     }
 }
 
@@ -165,7 +165,7 @@ fn kernel_settings_are_restored_after_each_reset() {
         "echo 0 | tee ipv4/conf/*/src_valid_mark ipv4/conf/*/route_localnet",
     ] {
         host.shell(&format!("{top}; {reset}"));
-        until(reset, || host.shell(&read) == intact);
+        block_until(reset, || host.shell(&read) == intact);
         check([far, OUTSIDE[0]].map(|it| lab.clients(member, it, 80)).iter().flatten(), []);
     }
 }
@@ -196,7 +196,7 @@ fn a_firewall_that_drops_everything_is_opened_and_removal_leaves_nothing() {
         let name = host.namespace.shell("ls /proc/sys/net/ipv4/conf | grep mrst");
         host.remove();
         assert_eq!(host.state(), before);
-        until("no socket is left", || host.namespace.shell("ss -Hlun; ss -Hlx").is_empty());
+        block_until("no socket is left", || host.namespace.shell("ss -Hlun; ss -Hlx").is_empty());
         assert!(!std::fs::exists(format!("/var/run/wireguard/{name}.sock")).unwrap());
     }
 }

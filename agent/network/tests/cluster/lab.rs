@@ -10,9 +10,10 @@ use ipnet::Ipv4Net;
 use meros_agent_network::{ClusterNetwork, Config, DEFAULT_TUNNEL_PORT};
 use meros_networks::{View, prefix_of};
 use meros_proto::networks::{Assignment, Member, Network, Peer, PeerUpdate, Rule, Tunnel, Update};
+use meros_test_kit::block_until;
 use tempfile::TempDir;
 
-use crate::namespace::{Namespace, until};
+use crate::namespace::Namespace;
 use crate::traffic::{Client, Server};
 
 /// The addresses of the namespace `lan`. The first is the hosts' router.
@@ -233,7 +234,7 @@ impl Host {
     #[track_caller]
     pub(crate) fn repair(&mut self, what: &str, is_done: impl Fn(&mut Self) -> bool) {
         let mut was_asked = false;
-        until(what, || {
+        block_until(what, || {
             if self.is_lost.swap(false, Ordering::SeqCst) {
                 self.with(|network, view| network.reconcile(view).unwrap());
                 was_asked = true;

@@ -1,14 +1,11 @@
-//! Network namespaces, and waiting.
+//! Network namespaces.
 
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use rustix::thread::move_into_link_name_space;
-
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// It lasts as long as this value, or a socket or process in it.
 pub(crate) struct Namespace(File);
@@ -47,14 +44,5 @@ impl Namespace {
         let output = self.enter(|| Command::new("sh").args(["-ec", script]).output().unwrap());
         assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
-    }
-}
-
-#[track_caller]
-pub(crate) fn until(what: &str, mut is_true: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_true() {
-        assert!(start.elapsed() < PATIENCE, "waited in vain until {what}");
-        std::thread::sleep(Duration::from_millis(10));
     }
 }

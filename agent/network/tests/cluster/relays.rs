@@ -9,9 +9,10 @@ use std::time::Duration;
 use meros_agent_network::order::{BALANCED, BALANCER, BALANCER_SOURCES, MEMBER_TTLS, PUBLIC};
 use meros_agent_network::{Access, Bridge};
 use meros_proto::networks::PortMapping;
+use meros_test_kit::{PATIENCE, block_until};
 
 use crate::lab::{Host, Lab, OUTSIDE, PRIVATE_PORT, at};
-use crate::namespace::{Namespace, PATIENCE, until};
+use crate::namespace::Namespace;
 use crate::traffic::{Client, Server, check};
 
 const PUBLIC_PORT: u16 = 31_080;
@@ -246,7 +247,7 @@ fn a_balanced_flow_keeps_its_backend_when_the_agent_restarts() {
         host.start();
         host.with(|network, view| network.reconcile(view).unwrap());
         let listing = format!("conntrack -L -p udp --dport {PRIVATE_PORT}");
-        until("stale flows are forgotten", || host.namespace.shell(&listing).is_empty());
+        block_until("stale flows are forgotten", || host.namespace.shell(&listing).is_empty());
     };
     restart(near);
     let client = Client::new(&lab.lan, (near.address, PUBLISHED_SPARE), true);
@@ -348,7 +349,7 @@ fn a_connection_waits_for_the_tunnel_if_its_host_has_not_heard_of_the_member() {
     let early = [&lab.hosts[0].namespace, &container].map(|from| Client::new(from, port, false));
     check(&lab.clients(at(0, 2), OUTSIDE[0], 80), &early);
     let report = format!("connections to members came from {} outside", lab.hosts[0].address);
-    until(&report, || lab.hosts[1].problems().contains(&report));
+    block_until(&report, || lab.hosts[1].problems().contains(&report));
     lab.unheard = None;
     lab.publish();
     check(&early, []);
@@ -367,7 +368,7 @@ fn a_host_without_its_table_is_refused_and_reported_until_it_relays_again() {
     let later = clients(&[(&lab.hosts[0].namespace, port)]);
     check(&clients(&[(&lab.lan, port)]), earlier.iter().chain(&later));
     let report = format!("unencrypted packets for members came from {},", lab.hosts[0].address);
-    until(&report, || lab.hosts[1].problems().contains(&report));
+    block_until(&report, || lab.hosts[1].problems().contains(&report));
 
     lab.hosts[0].repair("the table is back", |host| host.state().contains("table ip meros"));
     let capture = capture_among(&lab, &format!("host {} or dst port 9", lab.hosts[0].address));
@@ -402,7 +403,7 @@ fn a_late_answer_that_looks_like_gossip_is_reported() {
     flow.server.send_to(b"answer", (near.address, LOW_PORT)).unwrap();
 
     let report = format!("unencrypted UDP to {}:{LOW_PORT} from", near.address);
-    until(&report, || lab.hosts[1].problems().contains(&report));
+    block_until(&report, || lab.hosts[1].problems().contains(&report));
     assert!(!lab.hosts[1].problems().contains(&at(1, 2).to_string()));
 }
 

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
+use meros_test_kit::PATIENCE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::namespace::{Namespace, PATIENCE};
+use crate::namespace::Namespace;
 
 type Task = AbortOnDropHandle<()>;
 

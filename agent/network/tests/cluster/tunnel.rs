@@ -7,9 +7,9 @@ use std::process::{Command, Stdio};
 
 use meros_agent_network::DEFAULT_TUNNEL_PORT;
 use meros_proto::networks::{PeerUpdate, Update};
+use meros_test_kit::{PATIENCE, block_until};
 
 use crate::lab::{Lab, OUTSIDE, at};
-use crate::namespace::{PATIENCE, until};
 use crate::traffic::{Client, check};
 
 /// With a member on each host.
@@ -80,13 +80,13 @@ fn a_taken_port_and_a_blocked_one_are_reported_until_they_work() {
     let client = Client::new(lab.container(at(0, 2)), (at(1, 2), 80), true);
     check(&lab.clients(at(0, 2), at(0, 2), 80), [&client]);
     assert!(lab.hosts[0].problems().contains("another program has UDP port 51871"));
-    until("the other host notices", || {
+    block_until("the other host notices", || {
         lab.hosts[1].problems().contains("handshake with 192.0.2.1:51871")
     });
     drop(taken);
     lab.hosts[0].repair("there is a tunnel", |it| it.with(|network, _| network.has_tunnel()));
     check([&client], []);
-    until("no problem is left", || lab.hosts.each_mut().map(|it| it.problems()) == ["", ""]);
+    block_until("no problem is left", || lab.hosts.each_mut().map(|it| it.problems()) == ["", ""]);
 }
 
 /// The hosts' firewalls drop all that the agent hasn't opened, and the second host's agent is down.
@@ -113,10 +113,10 @@ fn faults_of_the_path_are_reported_until_they_end(unencrypted: bool) {
         let client = Client::new(lab.container(at(0, 2)), (at(1, 2), 80), true);
         check([&client], []);
         run(&lab, fault);
-        until(expected, || lab.hosts[0].problems().contains(expected));
+        block_until(expected, || lab.hosts[0].problems().contains(expected));
         drop(client);
         run(&lab, repair);
-        until("the report ends without traffic", || lab.hosts[0].problems().is_empty());
+        block_until("the report ends without traffic", || lab.hosts[0].problems().is_empty());
     }
 }
 

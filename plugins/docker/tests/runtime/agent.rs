@@ -12,12 +12,10 @@ use meros_plugin_api::container_runtime::{
 use meros_proto::containers::{ContainerEvent, ContainerExit, ExitStatus, Limits};
 use meros_proto::ids::{AgentId, ContainerId, FrameworkId, TaskId};
 use meros_proto::json::from_slice;
+use meros_test_kit::PATIENCE;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
-
-/// Nothing in these tests takes longer, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Parser)]
 struct Line {
@@ -173,13 +171,4 @@ pub(crate) fn id(text: &str) -> ContainerId {
 
 pub(crate) fn exit(status: ExitStatus) -> ContainerExit {
     ContainerExit { status, out_of_memory: false, mem_peak_bytes: None }
-}
-
-/// Waits for something that has no event.
-pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
-    while !condition().await {
-        assert!(tokio::time::Instant::now() < deadline, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use meros_plugin_api::container_runtime::AtShutdown;
 use meros_proto::containers::{ContainerEvent, ExitStatus, Recovered};
+use meros_test_kit::until_true;
 
-use crate::agent::{Agent, exit, until};
+use crate::agent::{Agent, exit};
 use crate::real::{containers, nothing_left, socket};
 
 /// Notes each start outside of its output, writes numbered lines to both streams, and fails.
@@ -84,7 +85,7 @@ async fn containers_run_on_without_an_agent_and_can_be_killed_by_the_next() {
     let mut agent = Agent::start(&socket, "--docker-remove-delay=0secs");
     let id = agent.run("a", "trap 'exit 5' TERM; echo up; while :; do sleep 0.1; done");
     agent.started().await;
-    until("the trap is set", async || agent.read("a", "stdout") == "up\n").await;
+    until_true("the trap is set", async || agent.read("a", "stdout") == "up\n").await;
     agent.runtime.shut_down(AtShutdown::Keep).await;
     let mut agent = agent.crash();
     let found = agent.runtime.recover(vec![id.clone()]).await;

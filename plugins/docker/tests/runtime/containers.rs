@@ -5,9 +5,10 @@ use std::time::Duration;
 use meros_plugin_api::container_runtime::{AtShutdown, PersistentVolume, VolumeKind};
 use meros_proto::containers::{ContainerEvent, ExitStatus, Limits};
 use meros_proto::json::from_slice;
+use meros_test_kit::until_true;
 use serde_json::json;
 
-use crate::agent::{Agent, exit, until};
+use crate::agent::{Agent, exit};
 use crate::real::{containers, docker, nothing_left, socket};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,7 +56,7 @@ async fn a_killed_container_has_its_grace_and_no_more() {
     ] {
         let id = agent.run(name, command);
         assert!(agent.started().await > 0);
-        until("the trap is set", async || agent.read(name, "stdout") == "up\n").await;
+        until_true("the trap is set", async || agent.read(name, "stdout") == "up\n").await;
         agent.runtime.kill(id.clone(), grace);
         assert_eq!(agent.exit().await, exit(status), "{name}");
         agent.runtime.forget(id);
@@ -80,7 +81,7 @@ async fn the_stop_signal_of_a_container_is_used() {
         command,
         json!({"network": "NONE", "parameters": [{"key": "stop-signal", "value": "SIGUSR1"}]}),
     );
-    until("the trap is set", async || agent.read("a", "stdout") == "up\n").await;
+    until_true("the trap is set", async || agent.read("a", "stdout") == "up\n").await;
     agent.runtime.kill(id.clone(), Duration::from_secs(30));
     assert_eq!(agent.exit().await, exit(ExitStatus::Code(6)));
     agent.runtime.forget(id);
@@ -116,7 +117,7 @@ async fn volumes_ports_and_addresses_reach_the_container() {
     };
     assert_eq!(addresses.len(), 1, "{addresses:?}");
     let mut answer = String::new();
-    until("the container answers", async || {
+    until_true("the container answers", async || {
         // The port is the daemon's, which takes connections before the container does.
         let Ok(mut stream) = std::net::TcpStream::connect(("127.0.0.1", port)) else {
             return false;
@@ -148,7 +149,7 @@ async fn limits_are_raised_and_usage_is_reported() {
             ..Limits::default()
         };
         agent.runtime.update(id.clone(), limits);
-        until("the limit is set", async || limit().await == Some(limited << 20)).await;
+        until_true("the limit is set", async || limit().await == Some(limited << 20)).await;
     }
     let name = format!("mesos-{id}");
     let quota = docker(&socket, &["inspect", "--format", "{{.HostConfig.CpuQuota}}", &name]);
@@ -182,7 +183,8 @@ async fn a_terminal_shows_all_characters() {
     let terminal = json!({"network": "NONE", "parameters": [{"key": "tty", "value": "true"}]});
     let command = r"test -t 1 && printf '\001AAA~~~~AAA'; sleep 1; printf '\002end'";
     let id = agent.launch("a", json!({"value": command}), terminal);
-    until("the first characters are there", async || !agent.read("a", "stdout").is_empty()).await;
+    until_true("the first characters are there", async || !agent.read("a", "stdout").is_empty())
+        .await;
     assert_eq!(agent.exit().await, exit(ExitStatus::Code(0)));
     assert_eq!(agent.read("a", "stdout"), "\u{1}AAA~~~~AAA\u{2}end");
     agent.runtime.forget(id);

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use meros_plugin_api::container_runtime::AtShutdown;
 use meros_proto::containers::{ExitStatus, Recovered};
+use meros_test_kit::until_true;
 use rustix::process::Signal;
 
-use crate::agent::{Agent, exit, until};
+use crate::agent::{Agent, exit};
 use crate::own_daemon::OwnDaemon;
 use crate::real::{nothing_left, socket};
 
@@ -33,7 +34,8 @@ async fn containers_outlive_a_daemon_that_lets_them_live() {
     agent.started().await;
     agent.started().await;
     for signal in [Signal::TERM, Signal::KILL] {
-        until("there is output", async || agent.read("on", "stdout").lines().count() > 10).await;
+        until_true("there is output", async || agent.read("on", "stdout").lines().count() > 10)
+            .await;
         daemon.end(signal).await;
         // Nothing reads its output now, and it must not be lost.
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -79,7 +81,7 @@ async fn a_daemon_that_ends_its_containers_reports_how_they_ended() {
     ] {
         let id = agent.run(name, command);
         agent.started().await;
-        until("the trap is set", async || agent.read(name, "stdout") == "up\n").await;
+        until_true("the trap is set", async || agent.read(name, "stdout") == "up\n").await;
         daemon.end(signal).await;
         daemon.restart().await;
         assert_eq!(agent.exit().await, exit(status), "{name}");

@@ -1,9 +1,10 @@
 //! Answers that are lost or odd, from a mock of the daemon.
 
 use meros_proto::containers::ExitStatus;
+use meros_test_kit::until_true;
 use serde_json::json;
 
-use crate::agent::{Agent, exit, until};
+use crate::agent::{Agent, exit};
 use crate::mock::{Fault, Mock};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,7 +29,7 @@ async fn a_lost_answer_starts_nothing_twice() {
         assert_eq!(agent.exit().await, exit(ExitStatus::Code(3)), "{faults:?}");
         assert_eq!(agent.read("a", "stdout"), "bye\n", "{faults:?}");
         agent.runtime.forget(id);
-        until("the container is removed", async || mock.count("DELETE") == 1).await;
+        until_true("the container is removed", async || mock.count("DELETE") == 1).await;
         assert!(agent.is_silent(), "{faults:?}");
     }
 }

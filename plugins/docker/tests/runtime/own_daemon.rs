@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use meros_test_kit::until_true;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::agent::until;
 use crate::real::docker;
 
 pub(crate) struct OwnDaemon {
@@ -48,7 +48,7 @@ impl OwnDaemon {
             let is_over = self.process.try_wait().expect("a child").is_some();
             is_over && !Path::new("/proc").join(&containerd).exists()
         };
-        until("the daemon ends", is_over).await;
+        until_true("the daemon ends", is_over).await;
     }
 
     pub(crate) async fn restart(&mut self) {
@@ -66,7 +66,7 @@ impl OwnDaemon {
                 .stderr(Stdio::null())
                 .status()
         };
-        until("the daemon answers", async || version().expect("docker runs").success()).await;
+        until_true("the daemon answers", async || version().expect("docker runs").success()).await;
     }
 
     /// Ends the daemon and checks that it had no containers, processes and mounts any more.

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::agent::{Agent, until};
+use meros_test_kit::until_true;
+
+use crate::agent::Agent;
 
 /// Its socket. `None`, and a line, if there is none: then a test has nothing to do.
 pub(crate) fn socket() -> Option<PathBuf> {
@@ -38,5 +40,5 @@ pub(crate) fn containers(socket: &Path, agent: &Agent) -> String {
 
 /// Waits until nothing is left of the agent's containers.
 pub(crate) async fn nothing_left(socket: &Path, agent: &Agent) {
-    until("no container is left", async || containers(socket, agent).is_empty()).await;
+    until_true("no container is left", async || containers(socket, agent).is_empty()).await;
 }

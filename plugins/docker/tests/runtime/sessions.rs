@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use meros_plugin_api::container_runtime::{AtShutdown, ExecCommand, Output, Session, TerminalSize};
 use meros_proto::containers::ExitStatus;
+use meros_test_kit::until_true;
 use serde_json::json;
 
-use crate::agent::{Agent, until};
+use crate::agent::Agent;
 use crate::real::{docker, nothing_left, socket};
 
 fn shell(command: &str) -> ExecCommand {
@@ -83,9 +84,9 @@ async fn a_command_ends_with_its_session() {
     };
     let session =
         agent.runtime.exec(id.clone(), shell("sleep 777 & sleep 777")).await.expect("a session");
-    until("the command runs", async || processes() >= 2).await;
+    until_true("the command runs", async || processes() >= 2).await;
     drop(session);
-    until("the command has ended", async || processes() == 0).await;
+    until_true("the command has ended", async || processes() == 0).await;
     agent.runtime.shut_down(AtShutdown::End(Duration::ZERO)).await;
     nothing_left(&socket, &agent).await;
 }

@@ -12,6 +12,7 @@ use meros_proto::raft::{Member, Snapshot};
 use meros_proto::time::Timestamp;
 use meros_runtime::durable::Durable;
 use meros_runtime::log_file::{LogFile, faults};
+use meros_test_kit::until_true;
 
 use super::record::LogRecord;
 use super::state_machine::StateMachine;
@@ -153,11 +154,8 @@ async fn a_log_that_has_grown_over_several_restarts_is_cut_too() {
         stop((node, thread)).await;
     }
     let (node, _, thread) = start(dir.path());
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
-    while std::fs::metadata(dir.path().join("log")).expect("it is there").len() > 16 << 20 {
-        assert!(tokio::time::Instant::now() < deadline, "the log stays long");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let length = || std::fs::metadata(dir.path().join("log")).expect("it is there").len();
+    until_true("a short log", async || length() <= 16 << 20).await;
     assert_eq!(Ok(state(&node)), State::fold(&ops));
     stop((node, thread)).await;
 }

@@ -12,6 +12,7 @@ use meros_proto::raft::raft_link_server::RaftLinkServer;
 use meros_proto::raft::{Change, Member};
 use meros_runtime::server;
 use meros_runtime::tls::accept::Security;
+use meros_test_kit::until_true;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -23,8 +24,6 @@ use crate::log::raft::{self, MemberInfo, RaftService, RaftStatus, STORE};
 use crate::store::handle::{StoreHandle, StoreUnavailable};
 use crate::store::open::{Ended, begin, start};
 use crate::trust;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A master without everything but the store.
 struct Host {
@@ -129,14 +128,6 @@ async fn serve(handle: &StoreHandle, address: &str) -> Serving {
     Serving { stopping, task }
 }
 
-async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "never happened: {what}");
-        sleep(Duration::from_millis(10)).await;
-    }
-}
-
 /// Three hosts. The first leads; the others join after it has written some rows.
 async fn three() -> [Host; 3] {
     let first = Host::new(1, true).await;
@@ -149,7 +140,7 @@ async fn three() -> [Host; 3] {
         let member = Some(Member { id: host.id, address: host.address.clone() });
         let change = Change { kind: Kind::Learner.into(), member };
         node.change(change).await.expect("one after the other");
-        until("a vote", || {
+        until_true("a vote", async || {
             let all = node.members().expect("it runs").all;
             all.iter().any(|it| it.member.id == host.id && it.is_voter)
         })
@@ -178,7 +169,7 @@ async fn an_isolated_leader_answers_nothing_and_becomes_a_follower() {
     assert!(matches!(written, Err(StoreUnavailable::NotLeader)), "{written:?}");
     watching.wait_for(|_| false).await.expect_err("the watcher has to ask another master");
 
-    until("another leader", || hosts[1..].iter().any(Host::leads)).await;
+    until_true("another leader", async || hosts[1..].iter().any(Host::leads)).await;
     let next = hosts.iter().rposition(Host::leads).expect("it was there just now");
     apply(hosts[next].handle(), put("k", vec![3], LeaseMode::Nothing))
         .await
@@ -189,7 +180,8 @@ async fn an_isolated_leader_answers_nothing_and_becomes_a_follower() {
     assert_eq!(value(&hosts[next]), newest);
 
     hosts[0].reconnect().await;
-    until("the same rows everywhere", || hosts.iter().all(|host| value(host) == newest)).await;
+    until_true("the same rows everywhere", async || hosts.iter().all(|host| value(host) == newest))
+        .await;
     assert_eq!(hosts[0].all(), hosts[next].all());
     stop_all(&mut hosts).await;
 }
@@ -202,15 +194,15 @@ async fn a_lease_restarts_under_a_new_leader() {
     let lease = LeaseId(apply(hosts[0].handle(), begin).await.expect("it begins"));
     sleep(ttl / 2).await;
     hosts[0].handle().node().transfer(2);
-    until("the new leader", || hosts[1].leads()).await;
+    until_true("the new leader", async || hosts[1].leads()).await;
     let began = Instant::now();
     let refused = hosts[0].handle().keep_alive(Arc::from("test"), None, lease).await;
     assert!(matches!(refused, Err(StoreUnavailable::NotLeader)), "{refused:?}");
     let is_held = |host: &Host| rows(host.handle()).iter().any(|row| row.0 == "held");
-    until("the end of the lease", || !is_held(&hosts[1])).await;
+    until_true("the end of the lease", async || !is_held(&hosts[1])).await;
     // The lease began slightly before the test measured it.
     assert!(began.elapsed() > ttl * 3 / 4, "{:?}", began.elapsed());
-    until("its end everywhere", || !hosts.iter().any(is_held)).await;
+    until_true("its end everywhere", async || !hosts.iter().any(is_held)).await;
     stop_all(&mut hosts).await;
 }
 
@@ -224,7 +216,7 @@ async fn a_member_that_lacks_too_much_of_the_log_receives_the_database() {
         let all = leader.node().members().expect("it runs").all;
         all.iter().any(|it| it.member.id == 3 && it.is_active)
     };
-    until("that the third isn't waited for", || !is_heard_of()).await;
+    until_true("that the third isn't waited for", async || !is_heard_of()).await;
 
     let ttl = Duration::from_secs(600);
     apply(&leader, put("held", vec![1], LeaseMode::Begin { ttl })).await.expect("it begins");
@@ -234,18 +226,21 @@ async fn a_member_that_lacks_too_much_of_the_log_receives_the_database() {
     }
     let log = hosts[0].dir.path().join("log");
     let length = || std::fs::metadata(&log).expect("it is there").len();
-    until("a log that was cut", || length() < 45 << 20).await;
+    until_true("a log that was cut", async || length() < 45 << 20).await;
 
     hosts[2].restart().await;
-    until("the same revision", || hosts[2].all().1 == hosts[0].all().1).await;
+    until_true("the same revision", async || hosts[2].all().1 == hosts[0].all().1).await;
     assert!(hosts[2].all() == hosts[0].all(), "it has other rows");
     // The received database is complete enough to lead with.
     leader.node().transfer(3);
-    until("the third leads", || hosts[2].leads()).await;
+    until_true("the third leads", async || hosts[2].leads()).await;
     apply(hosts[2].handle(), put("last", vec![1], LeaseMode::Nothing))
         .await
         .expect("most are there");
-    until("the same everywhere", || hosts.iter().all(|host| host.all() == hosts[2].all())).await;
+    until_true("the same everywhere", async || {
+        hosts.iter().all(|host| host.all() == hosts[2].all())
+    })
+    .await;
     drop(leader);
     stop_all(&mut hosts).await;
     assert!(hosts[2].saved().snapshot.index > old, "it came in a snapshot");
