@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::app_docker::with_docker;
 use crate::app_waiting::check;
-use crate::cluster::{AWAY, Dev, Role, Roles, registered};
+use crate::cluster::{AWAY, Dev, Roles, registered};
 use crate::compose::home_with_busybox;
 use crate::http::{Api, list, text};
 use crate::marathon::{deploy, deployed, running};
@@ -44,8 +44,7 @@ async fn volume_names(master: &Api) -> Value {
 #[tokio::test]
 async fn data_outlasts_its_task_and_its_app_and_is_waited_for() {
     let Some(home) = home_with_busybox() else { return };
-    let master = Role::start(&home, "master", &["--work-dir", &home.join("master")]).await;
-    let mut roles = Roles { agents: Vec::new(), master, home };
+    let mut roles = Roles::with_master(home, &[]).await;
     let flags = ["--anonymous-exec"];
     roles.agents = vec![roles.agent(1, &flags).await, roles.agent(2, &flags).await];
     registered(&roles.master.api, 2).await;

@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::app_routes::{comes_to_say, route_has, says};
-use crate::cluster::{Dev, Role, Roles, registered};
+use crate::cluster::{Dev, Roles, registered};
 use crate::home::Home;
 use crate::http::list;
 use crate::marathon::{deploy, running, sleeper};
@@ -129,14 +129,7 @@ async fn an_idle_app_stays_so_when_it_is_sent_back_and_can_be_suspended() {
 
 #[tokio::test]
 async fn the_number_follows_the_cpu_time_of_real_tasks() {
-    let home = Home::new();
-    let master = Role::start(
-        &home,
-        "master",
-        &["--work-dir", &home.join("master"), "--usage-interval", "1secs"],
-    )
-    .await;
-    let mut roles = Roles { agents: Vec::new(), master, home };
+    let mut roles = Roles::with_master(Home::new(), &["--usage-interval", "1secs"]).await;
     roles.agents = vec![roles.agent(1, &[]).await];
     registered(&roles.master.api, 1).await;
     let (marathon, busy) = (roles.marathon().await, roles.home.write("busy", ""));

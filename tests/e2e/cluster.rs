@@ -153,15 +153,20 @@ pub(crate) struct Roles {
 impl Roles {
     /// Starts a master and agents, and waits until they are registered.
     pub(crate) async fn start(agents: usize) -> Self {
-        let home = Home::new();
-        let master = Role::start(&home, "master", &["--work-dir", &home.join("master")]).await;
-        let mut roles = Self { agents: Vec::new(), master, home };
+        let mut roles = Self::with_master(Home::new(), &[]).await;
         for number in 1..=agents {
             let agent = roles.agent(number, &[]).await;
             roles.agents.push(agent);
         }
         registered(&roles.master.api, agents).await;
         roles
+    }
+
+    /// Starts only a master, with additional arguments.
+    pub(crate) async fn with_master(home: Home, arguments: &[&str]) -> Self {
+        let line = ["--work-dir", &home.join("master")];
+        let master = Role::start(&home, "master", &[&line, arguments].concat()).await;
+        Self { agents: Vec::new(), master, home }
     }
 
     /// Starts the agent with this number and additional arguments.

@@ -13,7 +13,7 @@ use crate::http::text;
 use crate::marathon::{deploy, healthy, ids, running, sleeper, tasks};
 use crate::process::{Ended, Process};
 
-struct Cluster {
+struct ProxiedDocker {
     roles: Roles,
     marathon: Role,
     daemon: String,
@@ -21,7 +21,7 @@ struct Cluster {
     proxy: Option<JoinHandle<()>>,
 }
 
-impl Cluster {
+impl ProxiedDocker {
     /// Without an agent, and with the socket closed.
     async fn start() -> Option<Self> {
         let Some(daemon) = std::env::var("MEROS_TEST_DOCKER").ok().filter(|it| !it.is_empty())
@@ -112,7 +112,7 @@ fn checked(mut app: Value, command: &str) -> Value {
 
 #[tokio::test]
 async fn an_agent_that_starts_while_the_daemon_is_away_waits_for_its_containers() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = ProxiedDocker::start().await else { return };
     cluster.open_socket();
     cluster.start_agent("").await;
     let before = ids(&deploy(&cluster.marathon.api, &container("/away-db")).await);
@@ -135,7 +135,7 @@ async fn an_agent_that_starts_while_the_daemon_is_away_waits_for_its_containers(
 
 #[tokio::test]
 async fn it_also_waits_for_containers_that_were_starting() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = ProxiedDocker::start().await else { return };
     // Its registry accepts connections and never answers, so the task stays starting.
     let registry = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let mut app = container("/away-slow");
@@ -157,7 +157,7 @@ async fn it_also_waits_for_containers_that_were_starting() {
 
 #[tokio::test]
 async fn a_check_that_the_daemon_does_not_run_has_not_failed() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = ProxiedDocker::start().await else { return };
     cluster.open_socket();
     cluster.start_agent("").await;
     let ticks = cluster.roles.home.join("ticks");
@@ -197,7 +197,7 @@ async fn a_check_that_the_daemon_does_not_run_has_not_failed() {
 
 #[tokio::test]
 async fn containers_are_not_sent_to_an_agent_until_its_daemon_has_appeared() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = ProxiedDocker::start().await else { return };
     cluster.start_agent("--containerizers docker,mesos").await;
     cluster.shows("why S0", "Docker down").await;
     // Its offer comes after the news of the daemon.

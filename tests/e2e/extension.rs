@@ -6,7 +6,7 @@ use meros_proto::wire::{self, Encoding};
 use meros_test_kit::until;
 use serde_json::{Value, json};
 
-use crate::cluster::{Role, Roles, registered};
+use crate::cluster::{Roles, registered};
 use crate::home::Home;
 use crate::http::{list, text};
 use crate::scheduler::{Scheduler, user};
@@ -31,9 +31,7 @@ async fn the_feed_of_agents_hides_roles_that_the_framework_may_not_view() {
     let home = Home::new();
     let rule = json!({"principals": {"type": "ANY"}, "roles": {"type": "NONE"}});
     let acls = format!("file://{}", home.write("acls.json", json!({"view_roles": [rule]})));
-    let line = ["--work-dir", &home.join("master"), "--acls", &acls];
-    let master = Role::start(&home, "master", &line).await;
-    let mut roles = Roles { agents: Vec::new(), master, home };
+    let mut roles = Roles::with_master(home, &["--acls", &acls]).await;
     let agent = roles.agent(1, &["--resources", "cpus:1;cpus(secret):2;mem:64"]).await;
     roles.agents.push(agent);
     registered(&roles.master.api, 1).await;

@@ -15,13 +15,13 @@ use crate::marathon::{ids, running, tasks};
 use crate::process::{Ended, Process};
 use crate::secret_tasks::{has_mounts, prints, store};
 
-struct Cluster {
+struct WithFrameworks {
     roles: Roles,
     marathon: Role,
     batch: Role,
 }
 
-impl Cluster {
+impl WithFrameworks {
     async fn start(mut roles: Roles) -> Self {
         roles.agents.push(roles.agent(1, &[]).await);
         registered(&roles.master.api, 1).await;
@@ -101,7 +101,7 @@ async fn postgres_gets_new_passwords_and_returns_from_a_bad_one_across_a_failove
     let roles = Roles::start(0).await;
     fs::copy(Path::new(&images).join("postgres.tar"), roles.home.join("postgres.tar"))
         .expect("it is there");
-    let mut cluster = Cluster::start(roles).await;
+    let mut cluster = WithFrameworks::start(roles).await;
     // The check logs in over TCP, where the server asks for the password.
     let login = "PGPASSWORD=$(cat /run/secrets/pw) psql -h $HOST -p $PORT -U postgres -c select";
     let start = "echo host all all all scram-sha-256 >/tmp/hba; exec docker-entrypoint.sh -h $HOST -p $PORT -c hba_file=/tmp/hba";
@@ -144,7 +144,7 @@ async fn apps_pods_and_jobs_get_variables_and_files() {
     if !has_mounts() {
         return;
     }
-    let cluster = Cluster::start(Roles::start(0).await).await;
+    let cluster = WithFrameworks::start(Roles::start(0).await).await;
     cluster.store("secret create db", "first").await;
     cluster.store("config create motd", "hello").await;
     let script = "trap \"echo again \\$(cat motd)\" HUP; echo $PW $(cat db motd) $(stat -c %a db); while :; do sleep 0.1; done";
@@ -206,7 +206,7 @@ async fn a_compose_project_stores_rolls_and_removes_its_values() {
     let Some(images) = home_with_busybox() else { return };
     let roles = Roles::start(0).await;
     fs::copy(images.join("busybox.tar"), roles.home.join("busybox.tar")).expect("it was made");
-    let cluster = Cluster::start(roles).await;
+    let cluster = WithFrameworks::start(roles).await;
     let (home, marathon) = (&cluster.roles.home, &cluster.marathon.api);
     let file = "
 name: shop

@@ -400,8 +400,6 @@ async fn secrets_come_from_the_namespaces_folder_in_vault() {
     }
     let (address, token) = (format!("https://{secure}"), home.write("token", "root\n"));
     let line = [
-        "--work-dir",
-        &home.join("master"),
         "--vault-address",
         &address,
         "--vault-authority",
@@ -409,8 +407,7 @@ async fn secrets_come_from_the_namespaces_folder_in_vault() {
         "--vault-token-file",
         &token,
     ];
-    let master = Role::start(&home, "master", &line).await;
-    let mut roles = Roles { agents: Vec::new(), master, home };
+    let mut roles = Roles::with_master(home, &line).await;
     roles.agents.push(roles.agent(1, &[]).await);
     let mut scheduler = Scheduler::subscribe(roles.master.api.address, framework("*")).await;
     let variables = [("A", "vault:db@1"), ("B", "vault:/db password"), ("C", "vault:db port")];

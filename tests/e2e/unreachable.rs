@@ -4,7 +4,7 @@ use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::{Role, Roles, registered};
+use crate::cluster::{Roles, registered};
 use crate::daily_commands::run;
 use crate::home::Home;
 use crate::http::{Api, text};
@@ -12,12 +12,8 @@ use crate::marathon::{deploy, ids, running, sleeper, tasks};
 
 /// A master that gives up a silent agent after half a second, and one agent.
 async fn start_with_short_timeouts() -> Roles {
-    let home = Home::new();
-    let work_dir = home.join("master");
-    let line = ["--work-dir", &work_dir, "--agent-ping-timeout", "250ms"];
-    let line = [&line[..], &["--max-agent-ping-timeouts", "2"]].concat();
-    let master = Role::start(&home, "master", &line).await;
-    let mut roles = Roles { agents: Vec::new(), master, home };
+    let line = ["--agent-ping-timeout", "250ms", "--max-agent-ping-timeouts", "2"];
+    let mut roles = Roles::with_master(Home::new(), &line).await;
     let agent = roles.agent(1, &[]).await;
     roles.agents.push(agent);
     registered(&roles.master.api, 1).await;

@@ -146,7 +146,7 @@ fn unknown(routes: &[Route]) -> Vec<String> {
     unknown
 }
 
-struct Cluster {
+struct SecuredRoles {
     /// In the order of [`ROUTERS`].
     roles: [Role; 4],
     key: Assertions,
@@ -155,7 +155,7 @@ struct Cluster {
     home: Home,
 }
 
-impl Cluster {
+impl SecuredRoles {
     async fn start() -> Self {
         let home = Home::new();
         let mut master = start(&home, "master", "master", "--init").await;
@@ -443,7 +443,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn no_route_is_open_to_strangers_and_viewers_change_nothing() {
-    let cluster = Cluster::start().await;
+    let cluster = SecuredRoles::start().await;
     let variables = cluster.fill().await;
     cluster.check_credentials().await;
     let routes = table();

@@ -29,12 +29,12 @@ const BEFORE: &str =
 const AFTER: &str = "echo dirty >data/state; echo after >>HOME/trace";
 
 /// An agent, the ordered app `db` with the volume `data`, and its backup `nightly` to the directory `vault`.
-struct Cluster {
+struct BackedUpApp {
     marathon: Role,
     roles: Roles,
 }
 
-impl Cluster {
+impl BackedUpApp {
     async fn start(instances: u64) -> Self {
         let mut roles = Roles::start(0).await;
         roles.agents.push(roles.agent(1, FLAGS).await);
@@ -158,7 +158,7 @@ async fn kill(process: &mut Process) -> Ended {
 
 #[tokio::test]
 async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = BackedUpApp::start(1).await;
     cluster.take("starts", "found").await;
     let old = cluster.data(1, "data-0").await;
     let script = "cd $0; seq 99999 >file; ln file same; ln -s /etc link; truncate -s 16M hole; chown 7:8 . file; \
@@ -236,7 +236,7 @@ async fn a_lost_volume_comes_back_whole_and_its_app_never_starts_without_it() {
 
 #[tokio::test]
 async fn each_failure_is_reported_and_leaves_no_task_quiesced() {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = BackedUpApp::start(1).await;
     for (line, why) in [
         ("update nightly --cron often", "cron: "),
         ("update nightly --verify-cron often", "verifyCron: "),
@@ -302,7 +302,7 @@ async fn each_failure_is_reported_and_leaves_no_task_quiesced() {
 
 #[tokio::test]
 async fn only_current_data_is_ok_and_only_old_snapshots_are_deleted() {
-    let cluster = Cluster::start(1).await;
+    let cluster = BackedUpApp::start(1).await;
     cluster.take("starts", "found").await;
     let data = cluster.data(1, "data-0").await;
     let rows = String::from_iter((0..20_000_u64).map(|it| format!("{}\n", it.pow(3))));
@@ -370,7 +370,7 @@ async fn only_current_data_is_ok_and_only_old_snapshots_are_deleted() {
 
 /// Creates `often`, for a copy of the volume. Returns the ids of two snapshots such as release 0.3.0 made, of which
 /// its rules keep the second.
-async fn schedule_backup_with_old_snapshots(cluster: &Cluster) -> Vec<String> {
+async fn schedule_backup_with_old_snapshots(cluster: &BackedUpApp) -> Vec<String> {
     let (home, often) = (&cluster.roles.home, "default/often");
     cluster.succeeds("backup restore nightly data-0 --to copy").await;
     check(&cluster.restic(often, "init").ended().await, 0, &[]);
@@ -411,7 +411,7 @@ async fn all_numbers_go_to_a_bucket_and_an_earlier_snapshot_comes_back() {
     };
     let storage = Home::new();
     let (_server, port) = start_s3(&storage, &weed);
-    let cluster = Cluster::start(2).await;
+    let cluster = BackedUpApp::start(2).await;
     until("S3", async || TcpStream::connect(("127.0.0.1", port))).await;
     let files = "--password-file password --access-key-file key";
     cluster.roles.home.write("key", format!("meros:{PASSWORD}"));
@@ -466,7 +466,7 @@ fn start_s3(home: &Home, weed: &str) -> (Process, u16) {
 
 #[tokio::test]
 async fn a_move_lets_a_backup_finish() {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = BackedUpApp::start(1).await;
     cluster.roles.agents.push(cluster.roles.agent(2, FLAGS).await);
     crate::cluster::registered(&cluster.roles.master.api, 2).await;
     cluster.take("starts", "found").await;
@@ -485,7 +485,7 @@ async fn a_backup_holds_one_instant_or_says_so_and_a_restore_outlasts_client_and
     if !rustix::process::geteuid().is_root() {
         return eprintln!("skipped: needs root for the freezer");
     }
-    let mut cluster = Cluster::start(0).await;
+    let mut cluster = BackedUpApp::start(0).await;
     // At each instant, each file has as many lines as the next one, or one more.
     let script = "while :; do echo >>left/a; echo >>left/b; echo >>right/c; sleep 0.01; done";
     let volumes = ["left", "right"].map(

@@ -6,13 +6,13 @@ use meros_test_kit::until;
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::moves::{Cluster, kill};
+use super::moves::{WritingApp, kill};
 use super::{all_deleted, released, status};
 use crate::app_waiting::check;
 use crate::cluster::{Role, Roles, registered};
 use crate::http::text;
 
-impl Cluster {
+impl WritingApp {
     async fn succeeds(&self, line: &str, parts: &[&str]) {
         check(&self.run(line).await, 0, parts);
     }
@@ -61,7 +61,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn restored_masters_find_moved_and_later_volumes_and_leave_a_conflict_to_the_operator() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = WritingApp::start().await;
     cluster.import("again", 1, "the first").await;
     cluster.back_up_during_move().await;
     cluster.succeeds("volume rm again", &["volume reinstate"]).await;
@@ -95,7 +95,7 @@ async fn restored_masters_find_moved_and_later_volumes_and_leave_a_conflict_to_t
 
 #[tokio::test]
 async fn a_new_leader_gives_away_nothing_that_a_stopped_marathon_may_need() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = WritingApp::start().await;
     cluster.writes_on(1).await;
     cluster.succeeds("app remove writer", &[]).await;
     released(&cluster.roles.master.api, "db").await;
@@ -125,7 +125,7 @@ async fn a_new_leader_gives_away_nothing_that_a_stopped_marathon_may_need() {
 
 #[tokio::test]
 async fn a_removed_volume_stays_in_the_trash_apart_from_the_next_of_its_name() {
-    let cluster = Cluster::start().await;
+    let cluster = WritingApp::start().await;
     let master = &cluster.roles.master.api;
     cluster.writes_on(1).await;
     let (old, first) = (status(master, "db").await, cluster.data(1).await);

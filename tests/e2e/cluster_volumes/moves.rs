@@ -26,17 +26,14 @@ const WRITER: &str = "trap 'ends=1' TERM; n=$(wc -l <HOME/acknowledged); \
 const FLAGS: &[&str] = &["--anonymous-exec", "--recovery-timeout", "5mins"];
 
 /// Two agents, and an app that writes to the volume `db` on the first.
-pub(super) struct Cluster {
+pub(super) struct WritingApp {
     pub(super) marathon: Role,
     pub(super) roles: Roles,
 }
 
-impl Cluster {
+impl WritingApp {
     pub(super) async fn start() -> Self {
-        let home = Home::new();
-        let work_dir = home.join("master");
-        let master = Role::start(&home, "master", &["--work-dir", &work_dir]).await;
-        let mut roles = Roles { agents: Vec::new(), master, home };
+        let mut roles = Roles::with_master(Home::new(), &[]).await;
         roles.agents.push(roles.agent(1, FLAGS).await);
         let marathon = roles.marathon().await;
         roles.home.write("acknowledged", "");
@@ -145,7 +142,7 @@ pub(super) async fn kill(process: &mut Process) {
 
 #[tokio::test]
 async fn a_task_that_writes_all_the_time_loses_no_line_and_no_old_copy_returns() {
-    let cluster = Cluster::start().await;
+    let cluster = WritingApp::start().await;
     let (master, first) = (&cluster.roles.master.api, cluster.data(1).await);
     let script = "seq 300000 >file; ln file same; ln -s /etc link; truncate -s 1G hole; chown 7:8 file; chmod 640 file";
     let made = std::process::Command::new("sh").args(["-c", script]).current_dir(&first).status();
@@ -221,7 +218,7 @@ async fn a_task_that_writes_all_the_time_loses_no_line_and_no_old_copy_returns()
 
 #[tokio::test]
 async fn a_move_outlasts_its_command_and_is_cancelled_if_the_target_stays_silent() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = WritingApp::start().await;
     let task = cluster.writes_on(1).await;
     // Before the first round.
     cluster.roles.agents[1].process.signal(Signal::STOP);
@@ -260,7 +257,7 @@ async fn a_move_outlasts_its_command_and_is_cancelled_if_the_target_stays_silent
 
 #[tokio::test]
 async fn a_move_that_has_stopped_the_tasks_says_so_and_goes_on_after_crashes_of_all() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = WritingApp::start().await;
     cluster.writes_on(1).await;
     kill(&mut cluster.begin_held_move().await).await;
     cluster.roles.agents[1].process.signal(Signal::STOP);
@@ -286,7 +283,7 @@ async fn a_move_that_has_stopped_the_tasks_says_so_and_goes_on_after_crashes_of_
 
 #[tokio::test]
 async fn a_drain_takes_volumes_where_their_instances_can_run_and_keeps_the_budget() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = WritingApp::start().await;
     let volumes = ["a", "b"].map(|it| json!({"containerPath": it, "mode": "RW", "external": {"name": it, "provider": "meros"}}));
     let mut pair = json!({
         "id": "/pair", "cmd": "printf x | tee -a a/starts b/starts; exec sleep 600", "cpus": 0.1, "mem": 32,
@@ -337,7 +334,7 @@ async fn a_drain_takes_volumes_where_their_instances_can_run_and_keeps_the_budge
 
 #[tokio::test]
 async fn a_drain_also_takes_along_a_volume_that_is_on_its_way_to_the_agent() {
-    let cluster = Cluster::start().await;
+    let cluster = WritingApp::start().await;
     let mut moving = cluster.begin_held_move().await;
     let mut drain = cluster.begin("agent drain 127.0.0.2 --move-volumes --keep 0");
     drain.says("waiting for the volume db").await;
@@ -366,7 +363,7 @@ impl Drop for Disk {
 
 #[tokio::test]
 async fn a_full_target_disk_ends_the_move_in_either_round() {
-    let cluster = Cluster::start().await;
+    let cluster = WritingApp::start().await;
     let disk = Disk(cluster.folder(2));
     fs::create_dir_all(&disk.0).expect("it is ours");
     if mount("test", &disk.0, "tmpfs", MountFlags::empty(), c"size=1m,mode=700").is_err() {

@@ -16,8 +16,7 @@ use crate::marathon::sleeper;
 const MARATHON: &str = "/v2/plugins";
 
 pub(super) async fn start(home: Home, arguments: &[&str]) -> (Roles, Role) {
-    let master = Role::start(&home, "master", &["--work-dir", &home.join("master")]).await;
-    let roles = Roles { agents: Vec::new(), master, home };
+    let roles = Roles::with_master(home, &[]).await;
     let line = ["--state", "file", "--plugins-dir", &roles.home.join("plugins")];
     let marathon = roles.marathon_with(&[&line, arguments].concat()).await;
     (roles, marathon)

@@ -17,8 +17,7 @@ use crate::secret_tasks::{files_in, has_mounts, prints};
 const ROUTE: &str = "/plugins";
 
 async fn start(home: Home) -> (Roles, Role, Role) {
-    let master = Role::start(&home, "master", &["--work-dir", &home.join("master")]).await;
-    let roles = Roles { agents: Vec::new(), master, home };
+    let roles = Roles::with_master(home, &[]).await;
     let (agent, marathon) = (agent(&roles).await, roles.marathon().await);
     (roles, agent, marathon)
 }

@@ -17,14 +17,14 @@ use crate::process::Process;
 const FAILS: &str = "can't forward tasks' output";
 
 /// A master, a Marathon and an agent, and a receiver that has yet to be started.
-struct Cluster {
+struct WithRsyslog {
     rsyslog: Rsyslog,
     agent: Option<Role>,
     marathon: Role,
     roles: Roles,
 }
 
-impl Cluster {
+impl WithRsyslog {
     /// Without the agent. `None`: the test is skipped.
     async fn start() -> Option<Self> {
         let roles = Roles::start(0).await;
@@ -101,10 +101,10 @@ impl Cluster {
 
 #[tokio::test]
 async fn output_of_apps_pods_and_jobs_arrives_with_its_origin() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     cluster.rsyslog.start(&cluster.roles.home);
     cluster.start_agent("tcp", &["--syslog-facility=local3"]).await;
-    let Cluster { rsyslog, marathon, roles, .. } = &cluster;
+    let WithRsyslog { rsyslog, marathon, roles, .. } = &cluster;
     let created =
         roles.run(&marathon.address(), "namespace create shop --allow host").ended().await;
     assert_eq!(created.code, Some(0), "{created:?}");
@@ -168,10 +168,10 @@ async fn output_of_apps_pods_and_jobs_arrives_with_its_origin() {
 
 #[tokio::test]
 async fn output_of_a_custom_executor_and_of_a_failed_download_arrives() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     cluster.rsyslog.start(&cluster.roles.home);
     cluster.start_agent("tcp", &[]).await;
-    let Cluster { rsyslog, marathon, roles, .. } = &cluster;
+    let WithRsyslog { rsyslog, marathon, roles, .. } = &cluster;
     let mut app = sleeper("/custom", 1);
     app["executor"] =
         json!(roles.home.write("executor", "#!/bin/sh\necho starting; exec sleep 1000\n"));
@@ -194,7 +194,7 @@ async fn output_of_a_custom_executor_and_of_a_failed_download_arrives() {
 
 #[tokio::test]
 async fn a_task_forges_no_message_and_has_no_other_file_sent() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     let home = &cluster.roles.home;
     let forged = r#"<11>1 - other other - - [meros@32473 app="/other" offset="0"] forged"#;
     let (framed, long) = (format!("{} {forged}", forged.len()), format!("é{forged} ").repeat(400));
@@ -238,7 +238,7 @@ async fn output_of_a_docker_container_arrives_also_if_it_ended_without_an_agent(
     if socket.is_empty() {
         return eprintln!("skipped: MEROS_TEST_DOCKER names no daemon's socket");
     }
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     cluster.rsyslog.start(&cluster.roles.home);
     let flags =
         ["--containerizers=docker", "--docker-remove-delay=0secs", "--docker-socket", &socket];

@@ -3,7 +3,7 @@
 use meros_test_kit::until;
 use rustix::process::Signal;
 
-use super::{Cluster, FAILS};
+use super::{FAILS, WithRsyslog};
 use crate::leftovers::processes_of_task;
 
 const ROTATION: [&str; 2] =
@@ -18,7 +18,7 @@ fn numbers(last: u32) -> Vec<String> {
 
 #[tokio::test]
 async fn nothing_is_lost_in_the_socket_of_a_dying_receiver_or_in_rotations_without_one() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     cluster.rsyslog.start(&cluster.roles.home);
     cluster.start_agent("tcp", &[&ROTATION[..], &["--container-log-max-files=20"]].concat()).await;
     let (paused, dead, done) =
@@ -67,7 +67,7 @@ async fn nothing_is_lost_in_the_socket_of_a_dying_receiver_or_in_rotations_witho
 
 #[tokio::test]
 async fn an_agent_goes_on_after_a_crash_without_gaps_and_after_a_restart_without_repeats() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     cluster.start_agent("tcp", &[]).await;
     let [crashed, stopped] = ["crashed", "stopped"].map(|name| cluster.gate(name));
     let early = cluster.roles.home.join("early");
@@ -111,7 +111,7 @@ async fn an_agent_goes_on_after_a_crash_without_gaps_and_after_a_restart_without
 
 #[tokio::test]
 async fn output_that_rotation_has_deleted_is_reported_and_the_rest_is_sent() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     cluster.start_agent("tcp", &[&ROTATION[..], &["--container-log-max-files=1"]].concat()).await;
     let done = cluster.roles.home.join("done");
     let command = format!(
@@ -134,7 +134,7 @@ async fn output_that_rotation_has_deleted_is_reported_and_the_rest_is_sent() {
 
 #[tokio::test]
 async fn a_quiet_task_does_not_wait_for_the_backlog_of_a_noisy_one() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     cluster.start_agent("tcp", &[]).await;
     for (name, command) in [("noisy", "seq 20000"), ("quiet", "echo hello")] {
         let script = format!(

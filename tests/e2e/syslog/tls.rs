@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
-use super::{Cluster, FAILS};
+use super::{FAILS, WithRsyslog};
 use crate::home::Home;
 use crate::process::Process;
 
@@ -38,7 +38,7 @@ fn issue(
 
 #[tokio::test]
 async fn output_waits_until_agent_and_receiver_trust_each_other() {
-    let Some(mut cluster) = Cluster::start().await else { return };
+    let Some(mut cluster) = WithRsyslog::start().await else { return };
     let home = &cluster.roles.home;
     let (authority, stranger) = (issue(home, "ca", None), issue(home, "stranger", None));
     issue(home, "logs", Some(&stranger));

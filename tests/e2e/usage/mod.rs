@@ -23,10 +23,7 @@ const SIMULATED: [&str; 4] = ["--simulate", "1", "--resources", "cpus:4;mem:2048
 
 /// A master, an agent with these arguments, and Marathon.
 async fn start(agent: &[&str]) -> (Roles, Role) {
-    let home = Home::new();
-    let line = [INTERVAL, ["--work-dir", &home.join("master")]].concat().join(" ");
-    let master = Role::start(&home, "master", &Vec::from_iter(line.split(' '))).await;
-    let mut roles = Roles { agents: Vec::new(), master, home };
+    let mut roles = Roles::with_master(Home::new(), &INTERVAL).await;
     roles.agents.push(roles.agent(1, agent).await);
     let marathon = roles.marathon().await;
     registered(&roles.master.api, 1).await;

@@ -110,13 +110,11 @@ async fn with_acls_a_framework_watches_its_own_tasks_and_users_read_theirs() {
         {"principals": {"type": "ANY"}, "users": {"type": "NONE"}},
     ]});
     let line = format!(
-        "--work-dir {} --acls {acls} --credentials {} --authenticate-http-frameworks --authenticate-http-readonly",
-        home.join("master"),
+        "--acls {acls} --credentials {} --authenticate-http-frameworks --authenticate-http-readonly",
         home.write("users", "marathon pw\nann pw\nbob pw\n"),
     );
-    let master =
-        Role::start(&home, "master", &Vec::from_iter(line.split(' ').chain(INTERVAL))).await;
-    let mut roles = Roles { agents: Vec::new(), master, home };
+    let mut roles =
+        Roles::with_master(home, &Vec::from_iter(line.split(' ').chain(INTERVAL))).await;
     roles.agents.push(roles.agent(1, &SIMULATED).await);
     let line =
         "--state file --mesos-authentication-principal marathon --mesos-authentication-secret pw";
