@@ -8,34 +8,26 @@ import json
 import os
 import signal
 import subprocess
+import sys
 import tarfile
 import tempfile
-import time
 import urllib.request
 import uuid
-from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit"))
+from waiting import wait_for  # noqa: E402
 
 Json = Any
 BINARY = os.environ["MEROS_BINARY"]
 SOCKET = os.environ["MEROS_TEST_DOCKER"]
 RUNTIMES = {"docker": "mesos,docker", "built-in": "mesos"}
 PATIENCE_SECS = 180
-
-
-def until(what: str, check: Callable[[], Any]) -> Any:
-    """Repeats `check` until its result is true."""
-    deadline, error = time.monotonic() + PATIENCE_SECS, None
-    while time.monotonic() < deadline:
-        try:
-            if result := check():
-                return result
-        except (OSError, LookupError) as caught:
-            error = caught
-        time.sleep(0.2)
-    raise AssertionError(f"waited in vain for {what}; last error: {error!r}")
+# An API may not listen yet, and its answer may still lack a field.
+until = partial(wait_for, patience=PATIENCE_SECS, ignoring=(OSError, LookupError))
 
 
 def run(*line: str | Path, check: bool = True) -> subprocess.CompletedProcess[str]:

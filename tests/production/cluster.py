@@ -9,16 +9,16 @@ import re
 import ssl
 import subprocess
 import sys
-import time
 import unittest
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from hosts import Host, Lan
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit"))
+from waiting import wait_for  # noqa: E402
+
 Json = Any
-T = TypeVar("T")
 
 ROOT = Path(__file__).resolve().parents[2]
 MEROS = Path(os.environ["MEROS_BINARY"]).resolve()
@@ -31,16 +31,6 @@ SERVER = "--foreground --no-agent --master-flag usage-interval=3secs"
 IMAGES = f"--agent-flag containerizers=mesos --agent-flag docker-registry={os.environ['MEROS_TEST_IMAGES']}"
 
 long_test = unittest.skipUnless(os.environ.get("MEROS_TEST_ALL") == "1", "only with tests/run --all")
-
-
-def wait_for(what: str, check: Callable[[], T | None], patience: float = 120) -> T:
-    began = time.monotonic()
-    while not (result := check()):
-        waited = time.monotonic() - began
-        assert waited < patience, f"waited {patience} s for {what}"
-        # Most checks start a process, which takes the processor from what they wait for.
-        time.sleep(min(0.1 + waited / 10, 0.5))
-    return result
 
 
 def wait_until_ready(host: Host, times: int = 1) -> str:

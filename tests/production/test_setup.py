@@ -27,11 +27,7 @@ def meros(host, line):
 
 
 def eventually(host, line):
-    def attempt():
-        with contextlib.suppress(AssertionError):
-            return host.run(line) or True
-
-    return wait_for(line, attempt)
+    return wait_for(line, lambda: host.run(line) or True, ignoring=(AssertionError,))
 
 
 def tasks(host, app):

@@ -1,7 +1,7 @@
 """Roles of Meros as processes on loopback, and a framework that speaks the v1 scheduler API.
 
 Shared by the test scripts `tests/upgrade/run` and `tests/formats/make`. Needs nothing beyond
-Python's standard library, and nothing of this repository: the binaries may be of any release.
+Python's standard library and `tests/kit`, and nothing of Meros's own code: the binaries may be of any release.
 """
 
 from __future__ import annotations
@@ -13,13 +13,16 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import threading
 import time
 from pathlib import Path
-from typing import Any, Callable, TypeVar
+from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "kit"))
+from waiting import wait_for  # noqa: E402
 
 Json = Any
-T = TypeVar("T")
 
 # How long anything may take before a script gives up. Generous, for busy machines.
 PATIENCE_SECS = 120.0
@@ -31,18 +34,6 @@ TERMINAL = {
 
 class Failure(Exception):
     """What a script expected didn't happen."""
-
-
-def wait_for(what: str, check: Callable[[], T | None], patience: float = PATIENCE_SECS) -> T:
-    """Repeats `check` until it returns something other than None or False."""
-    deadline = time.monotonic() + patience
-    while True:
-        result = check()
-        if result is not None and result is not False:
-            return result
-        if time.monotonic() > deadline:
-            raise Failure(f"no {what} within {patience:g} s")
-        time.sleep(0.1)
 
 
 def send(
