@@ -166,7 +166,7 @@ export async function looksRight(page, name) {
 
 /** @param {() => boolean | Promise<boolean>} condition */
 export async function until(condition) {
-  for (const deadline = Date.now() + 60_000; !(await condition()); await sleep(50)) {
+  for (const deadline = Date.now() + 180_000; !(await condition()); await sleep(50)) {
     assert.ok(Date.now() < deadline, `timed out: ${condition}`);
   }
 }

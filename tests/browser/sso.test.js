@@ -5,7 +5,7 @@ import { execFile, spawnSync } from "node:child_process";
 import { X509Certificate, createHmac } from "node:crypto";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
-import { Cluster, findings, press, sees } from "./cluster.js";
+import { Cluster, findings, press, sees, until } from "./cluster.js";
 import { IdentityProvider, SECRET, encoded, newKey, signInAs, signed } from "./provider.js";
 
 const cluster = new Cluster();
@@ -23,14 +23,6 @@ const newPage = () => cluster.newPage({ ignoreHTTPSErrors: true });
 const storedToken = () => JSON.parse(readFileSync(`${folder}/laptop/.config/meros/contexts.json`, "utf8")).contexts[new URL(address).host].token;
 /** At the other master. @type {(token: string, path?: string) => Promise<Response>} */
 const ask = (token, path = "/auth/whoami") => fetch(cluster.urls.master + path, { headers: { Authorization: `Bearer ${token}` } });
-
-/** @param {() => Promise<boolean>} condition */
-async function until(condition) {
-  for (let attempt = 0; !(await condition()); attempt++) {
-    assert.ok(attempt < 1_000, `still false: ${condition}`);
-    await new Promise((resolve) => setTimeout(resolve, 100));
-  }
-}
 
 /** Runs a command on a host that knows nothing of the cluster. @type {(line: string, more?: object) => {url: Promise<string>, output: Promise<string>}} */
 function laptop(line, more) {
