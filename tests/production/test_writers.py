@@ -21,6 +21,8 @@ POSTGRES = {
 }
 # Nothing but its files says that this is a database. They are where postgres:18 has them.
 FAKE_DATABASE = "mkdir -p /data/18/docker; touch /data/18/docker/PG_VERSION; echo started >> /data/log; exec sleep 600"
+# Redis reads this setting as it would from a file.
+REDIS_WITH_LOG = "echo appendonly yes >/tmp/settings; exec redis-server /tmp/settings"
 QUICK = "--stop-grace-period 0s --monitor 0s"
 
 
@@ -147,6 +149,8 @@ class Writers(Hosts):
                 meros(self.one, "app remove above")
             self.start_postgres_from_an_image_of_another_name()
             self.send_redis_elsewhere_by_a_script()
+            self.turn_the_log_of_redis_on_and_off()
+            self.remove_an_app_after_a_change_of_its_image()
 
     def start_postgres_from_an_image_of_another_name(self) -> None:
         """The image `patroni` starts like `postgres`, but nothing in an app's definition says so."""
@@ -192,10 +196,39 @@ class Writers(Hosts):
             for change, why in (
                 ("--cmd 'cd /tmp; exec redis-server'", "has started without the database in /data"),
                 ("-- redis-server --appendonly yes", "would start without the keys in /data/dump.rdb"),
+                (f"--cmd '{REDIS_WITH_LOG}'", "would start without the keys in /data/dump.rdb"),
             ):
                 self.fails(f"app update {app} {change}", why)
                 meros(one, f"app rollback {app}")
                 self.assertEqual(eventually(one, f"{MEROS} exec {app} -- redis-cli get order").strip(), "42")
+
+    def turn_the_log_of_redis_on_and_off(self) -> None:
+        one, redis = self.one, f"{MEROS} exec named -- redis-cli"
+        on, off = f"app update named --stop-grace-period 0s --cmd '{REDIS_WITH_LOG}'", "app update named --cmd 'exec redis-server'"
+
+        def turn_on_as_advised() -> None:
+            eventually(one, f"{redis} config set appendonly yes | grep OK")
+            eventually(one, f"{redis} info persistence | grep aof_rewrite_in_progress:0")
+            meros(one, on)
+
+        turn_on_as_advised()
+        one.run(f"{redis} incr order")
+        self.fails(off, "would start without the keys in its log")
+        meros(one, "app rollback named")
+        eventually(one, f"{redis} get order | grep 43 && {redis} config set appendonly no && {redis} save")
+        meros(one, off)
+        one.run(f"{redis} incr order && {redis} save")
+        self.fails(on, "would start without the keys in /data/dump.rdb")
+        meros(one, "app rollback named")
+        turn_on_as_advised()
+        self.assertEqual(one.run(f"{redis} get order").strip(), "44")
+
+    def remove_an_app_after_a_change_of_its_image(self) -> None:
+        meros(self.one, "app update in-image --image postgres -e POSTGRES_PASSWORD=secret")
+        eventually(self.one, f"{MEROS} exec in-image -- pg_isready --host 127.0.0.1")
+        meros(self.one, "app remove in-image")
+        for name, file in (("image-in-image", "dump.rdb"), ("image-in-image-var-lib-postgresql-data", "PG_VERSION")):
+            eventually(self.one, f"{MEROS} volume export --removed {name} - | tar t | grep {file}")
 
     def test_an_app_that_is_newer_than_the_masters_backup_keeps_its_files(self) -> None:
         with self.logs_on_failure():
