@@ -150,6 +150,13 @@ test("a backup is made, verified and restored", async () => {
   await sees(page, "Restore: done");
   await prints("meros volume export data-restored - -n shop | tar -xO note", "kept");
   await looksRight(page, "week-backups");
+  await prints("meros exec shop/web -- sh -c 'echo mistake | tee /data/note'", "mistake");
+  await prints("meros app suspend shop/web", "done");
+  await press(page, "Replace data");
+  await page.locator("dialog[open] option").waitFor({ state: "attached" });
+  await page.getByRole("dialog").getByRole("button", { name: "Replace data" }).click();
+  await sees(page, "Replace data: done");
+  await prints("meros app resume shop/web && meros exec shop/web -- cat /data/note", "kept");
 });
 
 test("a pasted Compose file is deployed, and reads no file of the master", async () => {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::Dev;
+use crate::cluster::{Dev, Roles};
 use crate::marathon::{deploy, ids, running, sleeper};
 use crate::process::Ended;
 
@@ -36,6 +36,24 @@ async fn an_app_that_fits_nowhere_fails_also_when_its_definition_is_unchanged() 
     check(&dev.verb(&["app", "remove", "shop/w"]).await, 1, &["nothing was changed"]);
     check(&dev.verb(&["app", "scale", "shop/web", "1000000"]).await, 1, &["at most 100000"]);
     dev.stop().await;
+}
+
+#[tokio::test]
+async fn the_limit_on_deployments_is_not_blamed_on_the_users_rights() {
+    let roles = Roles::start(0).await;
+    let marathon = roles.marathon_with(&["--max-running-deployments", "1"]).await;
+    for (name, code, words) in
+        [("first", 0, &[][..]), ("second", 1, &["`meros deployment list` shows them"])]
+    {
+        let file = roles.home.write("app.json", sleeper(name, 1));
+        check(
+            &roles.run(&marathon.address(), &format!("app deploy {file} --detach")).ended().await,
+            code,
+            words,
+        );
+    }
+    marathon.stop().await;
+    roles.stop().await;
 }
 
 #[tokio::test]

@@ -242,6 +242,9 @@ class Registry(WithMember):
         path = f"/v2/images/shop/other/blobs/{digest_of(content)}"
         self.assertEqual(self.ask("GET", path, headers={"Range": "bytes=7-"}, host=self.one)[:2], (206, content[7:]))
         self.assertEqual(self.ask("POST", f"/v2/images/shop/any/blobs/uploads/?digest={digest_of(b'a')}", b"b")[0], 400)
+        # No byte of this layer is ever sent.
+        huge = self.ask("POST", f"/v2/images/shop/any/blobs/uploads/?digest={digest_of(b'a')}", headers={"Content-Length": str(33 << 30)})
+        self.assertIn(b"a layer or file can have at most", huge[1])
         self.save_image("large.tar", os.urandom(101 << 20))
         self.assert_member_is_refused("image push large.tar large", "limit image-bytes")
         self.three.run(FILL_DISK)

@@ -43,3 +43,20 @@ pub fn read_package(path: &Path) -> Result<Vec<u8>, Failure> {
 pub fn sha256(bytes: &[u8]) -> String {
     hex::encode(digest(&SHA256, bytes))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn a_package_that_is_empty_or_too_large_is_refused() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        assert!(read_package(file.path()).unwrap_err().what().ends_with("it is empty"));
+        file.write_all(b"package").unwrap();
+        assert_eq!(read_package(file.path()).unwrap(), b"package");
+        file.as_file().set_len(PACKAGE_BYTES_MAX as u64 + 1).unwrap();
+        assert!(read_package(file.path()).unwrap_err().what().ends_with("it has over 512 MiB"));
+    }
+}
