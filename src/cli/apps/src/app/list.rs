@@ -118,7 +118,7 @@ pub(super) fn apps(all: &[Status], format: Format) -> Table {
             it.state_with_progress(),
             number(it.cpus),
             number(it.mem),
-            it.restart_count(),
+            it.restarts.to_string(),
             age_of(&it.changed_at),
             command,
             it.role.clone(),
@@ -138,7 +138,7 @@ fn pods(all: &[Status], format: Format) -> Table {
             format!("{}/{}", it.up, it.wanted),
             it.state_with_progress(),
             it.runs.trim_start_matches("Pod: ").replace(", ", ","),
-            it.restart_count(),
+            it.restarts.to_string(),
             age_of(&it.changed_at),
             it.role.clone(),
             it.version.clone(),
@@ -151,7 +151,7 @@ fn groups(all: &[Status]) -> Table {
     let mut table = Table::new(&["ID", "RUNNING", "STATE", "RESTARTS", "AGE"]);
     for it in all {
         let (id, state) = (it.id.clone(), it.state.clone());
-        table.row(vec![id, it.fraction(), state, it.restart_count(), age_of(&it.changed_at)]);
+        table.row(vec![id, it.fraction(), state, it.restarts.to_string(), age_of(&it.changed_at)]);
     }
     table
 }

@@ -103,8 +103,8 @@ fn print_facts(state: &AppState, definition: &Workload, networks: &[&str]) {
 
 /// `3, the last 12s ago`. `None` without any.
 pub(super) fn restarts(status: &Status) -> Option<String> {
-    let count = status.restarts.filter(|count| *count > 0)?;
-    Some(format!("{count}, the last {}", ago(&status.last_restart.as_ref()?.at)))
+    let last = status.last_restart.as_ref().filter(|_| status.restarts > 0)?;
+    Some(format!("{}, the last {}", status.restarts, ago(&last.at)))
 }
 
 /// `NAME: IMAGE COMMAND`

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use meros_api::apps;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Serialize;
 
 use super::deployment::updated;
 use crate::client::api::Api;
@@ -26,8 +25,7 @@ pub const STATES: [&str; 11] = [
     "suspended",
 ];
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Kind {
     #[default]
     App,
@@ -35,9 +33,8 @@ pub enum Kind {
     Group,
 }
 
-/// One of `/v2/statuses` as `--json` prints it: also with the fields that Marathon leaves out.
-#[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
+/// One of `/v2/statuses`, with defaults for the fields that Marathon leaves out.
+#[derive(Debug, Default)]
 pub struct Status {
     pub id: String,
     pub kind: Kind,
@@ -45,8 +42,7 @@ pub struct Status {
     pub wanted: u64,
     pub running: u64,
     pub up: u64,
-    /// `None` with a Marathon that doesn't count them.
-    pub restarts: Option<u64>,
+    pub restarts: u64,
     pub version: String,
     pub changed_at: String,
     pub global: bool,
@@ -59,16 +55,9 @@ pub struct Status {
     pub progress: Option<apps::Progress>,
     pub last_task_failure: Option<apps::TaskFailure>,
     pub last_restart: Option<apps::Restart>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<apps::Autoscale>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub route_notes: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) waits_for_volume: Option<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) absent_hosts: Vec<String>,
 }
 
 impl From<apps::Status> for Status {
@@ -81,7 +70,7 @@ impl From<apps::Status> for Status {
             wanted: it.wanted,
             running: it.running,
             up: it.up,
-            restarts: it.restarts,
+            restarts: it.restarts.unwrap_or_default(),
             version: it.version.unwrap_or_default(),
             changed_at: it.changed_at.unwrap_or_default(),
             global: it.global.unwrap_or_default(),
@@ -97,8 +86,6 @@ impl From<apps::Status> for Status {
             autoscale: it.autoscale,
             route_notes: it.route_notes,
             rolled_back: it.rolled_back,
-            waits_for_volume: it.waits_for_volume,
-            absent_hosts: it.absent_hosts,
         }
     }
 }
@@ -121,12 +108,6 @@ impl Status {
 
     pub async fn all(marathon: &Api) -> Result<Vec<Self>, Failure> {
         Self::within(marathon, "/", "").await
-    }
-
-    /// Empty if it was removed meanwhile.
-    pub async fn of(marathon: &Api, id: &str) -> Result<Self, Failure> {
-        let all = Self::within(marathon, id, "").await?;
-        Ok(all.into_iter().find(|it| it.id == id).unwrap_or_default())
     }
 
     pub fn is_deploying(&self) -> bool {
@@ -176,10 +157,6 @@ impl Status {
             true => format!("{}/global", self.running),
             false => format!("{}/{}", self.running, self.wanted),
         }
-    }
-
-    pub fn restart_count(&self) -> String {
-        self.restarts.map_or("-".to_owned(), |count| count.to_string())
     }
 }
 

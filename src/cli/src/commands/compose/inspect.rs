@@ -51,7 +51,8 @@ pub(super) async fn ps(
     let mut table = Table::new(&headings).wide(format, &["IMAGE", "VERSION"]);
     let marathon = Api::marathon(&cluster.marathon);
     let statuses = Status::within(&marathon, &running.id, "").await.unwrap_or_default();
-    let restarts = BTreeMap::from_iter(statuses.iter().map(|it| (&*it.id, it.restart_count())));
+    let restarts =
+        BTreeMap::from_iter(statuses.iter().map(|it| (&*it.id, it.restarts.to_string())));
     for app in running.apps() {
         let (name, image) =
             (service_of(&app.labels).unwrap_or_default(), &app.container.docker.image);
