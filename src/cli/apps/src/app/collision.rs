@@ -4,6 +4,7 @@ use meros_api::workload::Workload;
 use meros_cli_shared::client::api::Api;
 use meros_cli_shared::cluster::app_ids::path_in;
 use meros_cli_shared::cluster::marathon;
+use meros_cli_shared::cluster::statuses::Kind;
 use meros_cli_shared::failure::Failure;
 use meros_proto::phrase::ID_TAKEN;
 use serde_json::Value;
@@ -34,27 +35,9 @@ pub(super) async fn explain(
     with_existing.or_else(among_wanted).unwrap_or(failure)
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    App,
-    Pod,
-}
-
-impl Kind {
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::App => "app",
-            Self::Pod => "pod",
-        }
-    }
-
-    /// The command that removes one.
-    pub fn removal(self, id: &str) -> String {
-        match self {
-            Self::App => format!("`meros app remove {id}`"),
-            Self::Pod => format!("`meros pod remove {id}`"),
-        }
-    }
+/// The command that removes an app or pod.
+pub fn removal_command(kind: Kind, id: &str) -> String {
+    format!("`meros {} remove {id}`", kind.name())
 }
 
 /// The kind of the object that has exactly this id, unless it is a group.
@@ -80,7 +63,8 @@ fn between((kind, id): (Kind, &str), (other_kind, other): (Kind, &str)) -> Optio
     } else {
         return None;
     };
-    let hint = format!("choose another id, or remove it with {}", other_kind.removal(other));
+    let hint =
+        format!("choose another id, or remove it with {}", removal_command(other_kind, other));
     Some(Failure::new(what).hint(hint))
 }
 

@@ -240,7 +240,8 @@ async fn check_group(marathon: &Api, id: &str) -> Result<(), Failure> {
     let Some(kind) = collision::owner(marathon, id).await else { return Ok(()) };
     let what =
         format!("the {} {id} exists, and the project needs a group of that name", kind.name());
-    let hint = format!("choose another --project-name, or remove it with {}", kind.removal(id));
+    let command = collision::removal_command(kind, id);
+    let hint = format!("choose another --project-name, or remove it with {command}");
     Err(Failure::new(what).hint(hint))
 }
 
