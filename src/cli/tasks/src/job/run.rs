@@ -445,6 +445,7 @@ fn definition(
         "completions": settings.array,
         "everyAgent": settings.every_agent,
         "parallelism": settings.parallelism,
+        "priorityClass": settings.priority_class,
         "retry": {"limit": settings.retries},
         "schedules": Vec::from_iter(schedule),
         "deleteAfterSeconds": is_temporary.then_some(if has_files { KEPT_WITH_FILES } else { KEPT }.as_secs()),
@@ -452,10 +453,6 @@ fn definition(
     settings.gang.add_to(&mut job, command);
     if let Some(name) = settings.task_identity {
         job["labels"][meros_proto::labels::TASK_IDENTITY] = json!(name);
-    }
-    // Earlier releases refuse the key, even with null.
-    if let Some(class) = settings.priority_class {
-        job["priorityClass"] = json!(class);
     }
     Ok(job)
 }
