@@ -63,12 +63,6 @@ part! {
     }
 }
 
-/// What `/v2/apps/ID` returns.
-#[derive(Debug, Default, Deserialize)]
-pub struct Answer {
-    pub app: App,
-}
-
 /// The value of an environment variable.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]

@@ -18,8 +18,8 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
 
 pub use self::app::{
-    Answer, App, Autoscale, Fetch, HealthCheck, HealthResult, Network, Query, Secret, Strategy,
-    Task, Variable, Window,
+    App, Autoscale, Fetch, HealthCheck, HealthResult, Network, Query, Secret, Strategy, Task,
+    Variable, Window,
 };
 pub use self::container::{Container, Docker, External, Parameter, Port, SecretName, Volume};
 pub use self::field::{Amount, Field};

@@ -1,6 +1,6 @@
 //! What Marathon says about itself, and the definitions that it has.
 
-use meros_api::workload::{Answer, App, Workload};
+use meros_api::workload::{App, Workload};
 use serde::Deserialize;
 
 use super::app_ids::path_in;
@@ -28,6 +28,11 @@ pub struct Config {
     pub master: Option<String>,
     pub mesos_leader_ui_url: Option<String>,
     pub features: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    app: App,
 }
 
 #[derive(Deserialize)]

@@ -10,10 +10,11 @@ use std::fs;
 use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 
-use meros_api::workload::{Answer, Job};
+use meros_api::workload::Job;
 use meros_cli_apps::app::change::Change;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::marathon;
 use meros_cli_shared::failure::Failure;
 use meros_cli_shared::output::format::Format;
 use meros_cli_tasks::job::{self, job_path};
@@ -117,7 +118,7 @@ pub(super) async fn run(shared: &Shared, batch: &Api, flags: Flags) -> Result<()
 async fn await_app(marathon: &Api, id: &str) -> Result<(), Failure> {
     let mut has_waited = false;
     loop {
-        let Answer { app } = marathon.get(&format!("/v2/apps{id}")).await?;
+        let app = marathon::app(marathon, id).await?;
         let up = if app.health_checks.is_empty() { *app.tasks_running } else { *app.tasks_healthy };
         let is_idle = *app.instances == 0 && app.labels.contains_key(AUTOSCALE);
         if up > 0 || *app.tasks_completed > 0 || is_idle {

@@ -1,8 +1,9 @@
 //! Where the deployed apps answer.
 
-use meros_api::workload::{Answer, App};
+use meros_api::workload::App;
 use meros_cli_shared::client::addresses::Cluster;
 use meros_cli_shared::client::api::Api;
+use meros_cli_shared::cluster::marathon;
 use meros_cli_shared::cluster::routes::Routes;
 use meros_cli_shared::output::terminal::escape;
 use meros_draft::ports::{ingress_ports, local_ports};
@@ -16,7 +17,7 @@ pub(super) async fn print(cluster: &Cluster, apps: &[String]) {
     let (master, marathon, mut is_reachable) =
         (Api::master(&cluster.master), Api::marathon(&cluster.marathon), false);
     for id in apps {
-        let Answer { app } = marathon.get(&format!("/v2/apps{id}")).await.unwrap_or_default();
+        let app = marathon::app(&marathon, id).await.unwrap_or_default();
         let routed = Routes::of_app(&master, id).await.lines(id);
         let published = of_ports(&app);
         for line in published.iter().map(|it| format!("{id} is at {}", escape(it))).chain(routed) {
