@@ -8,10 +8,9 @@
 //! | 1 | all rows | |
 //! | 2 | apps, and deployments of them | `container`, `networking` |
 //! | 3 | the same | pods, persistent volumes, global apps, rollouts, executors' resources, IPv6 checks |
-//! | 4 | the same | the fields in `needs_format_4` |
+//! | 4 | the same | autoscaling, budgets, named volumes, ordered apps, placement, routes, secrets, and more |
 //!
-//! A row is written in the oldest format that can hold it, so that older releases read what they
-//! know and refuse the rest: they would run an app without its container.
+//! Rows are written in the newest format of their type. Each format only adds fields, so one reader takes them all.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +30,6 @@ use crate::apps::RunSpec;
 use crate::deployment::{DeploymentId, Plan};
 use crate::groups::Group;
 use crate::groups::history::Undo;
-use crate::health::HealthCheckKind;
 use crate::instances::restarts::RestartsOfApp;
 use crate::instances::{Instance, InstanceId};
 use crate::path_id::{PathId, PathIdError};
@@ -43,9 +41,7 @@ use crate::volumes::{LeftPaths, Release};
 
 /// The format of most rows.
 const FIRST: u32 = 1;
-/// The format of apps in containers.
-const WITH_CONTAINERS: u32 = 2;
-const WITH_PODS: u32 = 3;
+/// The format of apps and deployments.
 const WITH_POLICIES: u32 = 4;
 
 /// Why a row can't be read.
@@ -119,15 +115,13 @@ pub(super) fn encode(record: &Record) -> Row {
         }
         Record::CurrentGone(app) => delete(format!("current:{app}")),
         Record::App(spec) => {
-            put_as(format_of(spec), format!("app:{}@{}", spec.id, spec.version), &**spec)
+            put_as(WITH_POLICIES, format!("app:{}@{}", spec.id, spec.version), &**spec)
         }
         Record::AppGone(app, version) => delete(format!("app:{app}@{version}")),
         Record::Instance(instance) => put(instance_key(instance), &InstanceBody::of(instance)),
         Record::InstanceGone(instance) => delete(instance_key(instance)),
         Record::Deployment(plan) => {
-            let specs = plan.affected.values().flat_map(|change| [&change.before, &change.after]);
-            let format = specs.flatten().map(|spec| format_of(spec)).max().unwrap_or(FIRST);
-            put_as(format, format!("deployment:{}", plan.id), &PlanBody::of(plan))
+            put_as(WITH_POLICIES, format!("deployment:{}", plan.id), &PlanBody::of(plan))
         }
         Record::DeploymentGone(id) => delete(format!("deployment:{id}")),
         Record::Failure(failure) => {
@@ -143,40 +137,6 @@ fn undo_key(undo: &Undo) -> String {
 
 fn instance_key(instance: &Instance) -> String {
     format!("{}:{}", if instance.spec.is_resident() { "resident" } else { "instance" }, instance.id)
-}
-
-/// The oldest format that can hold an app.
-fn format_of(spec: &RunSpec) -> u32 {
-    let has_new_fields = spec.pod.is_some()
-        || spec.is_resident()
-        || spec.global
-        || spec.rollout.is_some()
-        || spec.executor_resources.is_some()
-        || spec.health_checks.iter().any(|check| check.ipv6);
-    match spec.container.is_some() || !spec.networking.is_host() {
-        _ if needs_format_4(spec) => WITH_POLICIES,
-        _ if has_new_fields => WITH_PODS,
-        true => WITH_CONTAINERS,
-        false => FIRST,
-    }
-}
-
-/// Whether an app uses a field that release 0.2.0 would ignore.
-#[rustfmt::skip]
-fn needs_format_4(spec: &RunSpec) -> bool {
-    [
-        spec.autoscale.is_some(),
-        spec.budget.is_some(),
-        spec.health_checks.iter().any(|it| matches!(it.kind, HealthCheckKind::Program { .. })),
-        spec.global && spec.may_end(),
-        spec.has_named_volumes(),
-        spec.ordered.is_some(),
-        !spec.placement.is_default(),
-        !spec.routes.is_empty(),
-        !spec.secrets.is_empty(),
-        spec.traffic.is_some(),
-    ]
-    .contains(&true)
 }
 
 /// Reads a row.
@@ -403,30 +363,25 @@ mod tests {
     }
 
     #[test]
-    fn an_app_in_a_container_is_refused_by_older_releases_and_others_are_written_as_before() {
+    fn apps_and_deployments_are_written_in_format_4() {
         let text = |record: Record| String::from_utf8(record.row().value.unwrap()).unwrap();
         let plain = text(Record::App(Arc::new(app("/a", 1))));
         assert!(
-            plain.starts_with(r#"{"format":1,"body":{"id":"/a","cmd":"sleep 1000","args":[],"#)
+            plain.starts_with(r#"{"format":4,"body":{"id":"/a","cmd":"sleep 1000","args":[],"#)
         );
         assert!(!plain.contains("container") && !plain.contains("networking"), "{plain}");
 
         let contained = Arc::new(networked(&[(80, Some(0)), (81, None)]));
-        assert!(text(Record::App(Arc::clone(&contained))).starts_with(r#"{"format":2,"#));
         let Stored::App(stored) = decoded(&Record::App(Arc::clone(&contained))) else {
             panic!("not an app")
         };
         assert_eq!(stored, contained);
 
-        for (spec, format) in
-            [(Arc::new(app("/a", 1)), r#"{"format":1,"#), (contained, r#"{"format":2,"#)]
-        {
-            let mut target = Root::default();
-            target.put_app(spec);
-            let (id, none) = (DeploymentId::new(3), BTreeMap::new());
-            let plan = Plan::between(&Root::default(), &target, id, none, [].into());
-            assert!(text(Record::Deployment(Arc::new(plan))).starts_with(format));
-        }
+        let mut target = Root::default();
+        target.put_app(contained);
+        let (id, none) = (DeploymentId::new(3), BTreeMap::new());
+        let plan = Plan::between(&Root::default(), &target, id, none, [].into());
+        assert!(text(Record::Deployment(Arc::new(plan))).starts_with(r#"{"format":4,"#));
     }
 
     #[test]
