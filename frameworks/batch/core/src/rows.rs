@@ -32,10 +32,9 @@ use crate::run::{Attempt, AttemptState, Run, RunId, RunInfo, RunState, Trigger};
 use crate::space::Item;
 use crate::spec::JobSpec;
 
-/// In format 1 each run's row contained its definition. Format 3 adds rounds and served times.
-const FORMAT: u32 = 3;
-/// Only of the ledger, and of definitions and runs that use what release 0.3.0 lacks.
-const FORMAT_MAX: u32 = 4;
+/// In format 1 each run's row contained its definition. Format 3 adds rounds and served times, and format 4 the
+/// ledger, gangs, GPUs, files and owners.
+const FORMAT: u32 = 4;
 pub const FRAMEWORK_ROW: &str = "framework";
 
 /// A key, and its value or none to remove it.
@@ -89,16 +88,8 @@ impl Changes {
 }
 
 fn row(key: impl Into<String>, body: Option<impl Serialize>) -> Row {
-    row_of_format(FORMAT, key, body)
-}
-
-fn row_of_format(format: u32, key: impl Into<String>, body: Option<impl Serialize>) -> Row {
-    let encode = |body| serde_json::to_vec(&(format, body)).expect("all keys of maps are strings");
+    let encode = |body| serde_json::to_vec(&(FORMAT, body)).expect("all keys of maps are strings");
     (key.into(), body.map(encode))
-}
-
-fn format_for(spec: Option<&JobSpec>) -> u32 {
-    if spec.is_some_and(JobSpec::needs_format_4) { FORMAT_MAX } else { FORMAT }
 }
 
 fn attempt_row((run, index, number): (RunId, u32, u32), attempt: Option<&Attempt>) -> Row {
@@ -106,7 +97,7 @@ fn attempt_row((run, index, number): (RunId, u32, u32), attempt: Option<&Attempt
 }
 
 fn job_row(id: &str, body: Option<(&JobSpec, &str)>) -> Row {
-    row_of_format(format_for(body.map(|it| it.0)), format!("job:{id}"), body)
+    row(format!("job:{id}"), body)
 }
 
 fn notice_row(id: NoticeId, notice: Option<&Notice>) -> Row {
@@ -214,20 +205,14 @@ impl Batch {
             Key::Framework => row(FRAMEWORK_ROW, self.framework.as_ref().map(|id| id.as_str())),
             Key::Job(id) => job_row(id, self.jobs.get(id).map(|job| (&*job.spec, &*job.document))),
             Key::Definition(id) => {
-                let spec = self.definitions.get(*id).map(|it| &**it);
-                row_of_format(format_for(spec), format!("definition:{id}"), spec)
+                row(format!("definition:{id}"), self.definitions.get(*id).map(|it| &**it))
             }
             Key::Notice(id) => notice_row(*id, self.outbox.get(*id)),
             Key::LastRun => row("last-run", Some(self.last_run)),
-            Key::Run(id) => {
-                let info = self.runs.get(id).map(|run| &run.info);
-                let format =
-                    if info.is_some_and(RunInfo::needs_format_4) { FORMAT_MAX } else { FORMAT };
-                row_of_format(format, format!("run:{id}"), info)
-            }
+            Key::Run(id) => row(format!("run:{id}"), self.runs.get(id).map(|run| &run.info)),
             Key::Usage(it) => {
                 let key = format!("usage:{}:{}:{}", it.month, it.namespace, it.user);
-                row_of_format(FORMAT_MAX, key, self.ledger.get(it))
+                row(key, self.ledger.get(it))
             }
             Key::JobState(id) => {
                 row(format!("state:{id}"), self.jobs.get(id).map(|job| &job.state))
@@ -254,10 +239,8 @@ impl Batch {
 
     fn read_row(&mut self, key: &str, value: &[u8]) -> Result<(), Box<dyn Error>> {
         let (format, body): (u32, &RawValue) = serde_json::from_slice(value)?;
-        if !(1..=FORMAT_MAX).contains(&format) {
-            return Err(
-                format!("its format is {format}, and this release knows {FORMAT_MAX}").into()
-            );
+        if !(1..=FORMAT).contains(&format) {
+            return Err(format!("its format is {format}, and this release knows {FORMAT}").into());
         }
         let body = body.get();
         match key.split(':').collect::<Vec<_>>()[..] {

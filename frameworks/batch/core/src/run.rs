@@ -97,13 +97,6 @@ pub enum RunResult {
 }
 
 impl RunInfo {
-    /// Whether it has something that release 0.3.0 can't read or would pass over.
-    pub(crate) fn needs_format_4(&self) -> bool {
-        self.spec.needs_job_support()
-            || !self.parameters.after.is_empty()
-            || !self.stopped.is_empty()
-    }
-
     /// Whether the task of an index is to end, whatever it does.
     pub(crate) fn ends(&self, index: u32) -> bool {
         self.state == RunState::Stopping

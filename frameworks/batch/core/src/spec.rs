@@ -137,13 +137,6 @@ impl JobSpec {
         self.needs_built_in() || self.task.keep_logs
     }
 
-    /// Whether it has something that release 0.3.0 can't read or would pass over.
-    pub(crate) fn needs_format_4(&self) -> bool {
-        self.task.gpus > 0
-            || self.task.time_limit_grace_seconds.is_some()
-            || self.needs_job_support()
-    }
-
     /// The class of its tasks. The APIs of Chronos and Metronome can only name it in a label.
     pub fn priority_class(&self) -> Option<&str> {
         let name =
