@@ -68,11 +68,6 @@ impl Activity {
         self == Self::Active
     }
 
-    /// Whether it is a drain with a deadline, which earlier releases can't read.
-    pub(super) fn has_deadline(self) -> bool {
-        matches!(self, Self::Draining(DrainConfig { deadline: Some(_), .. }))
-    }
-
     /// The name for messages.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -23,7 +23,8 @@ use crate::registry::{Rejected, State};
 pub(super) trait Operation: Field {
     /// The version of the current layout.
     const VERSION: u16 = 1;
-    /// The lowest cluster version in which the operation may be proposed.
+    /// The lowest cluster version in which the operation may be proposed. A leader raises its cluster to the oldest
+    /// supported version first, so only later operations name one.
     const SINCE: u32 = 1;
 
     /// Checks whether the operation is valid in this state.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use meros_proto::record::{BadRecord, RecordKind};
 
 use crate::registry::field::{Field, Fields, field_struct};
-use crate::registry::{Activity, FormerAuthority, Holders, Rejected, State};
+use crate::registry::{FormerAuthority, Rejected, State};
 
 /// The record number of snapshots in a log, which no operation has.
 const NUMBER: u16 = 1_000;
-/// The layout of a state without labels, which masters of earlier releases can read.
+/// The layout of a state without labels.
 const FORMAT: u16 = 2;
 /// The labels of agents, followed by [`FORMAT`].
 const WITH_LABELS: u16 = 3;
@@ -48,47 +48,23 @@ impl<T: Field> Field for Arc<T> {
 }
 
 impl State {
-    /// The record type of snapshots without labels.
-    pub const SNAPSHOT: RecordKind = RecordKind { number: NUMBER, version: FORMAT };
+    /// The record type of snapshots without a stolen authority.
+    pub const SNAPSHOT: RecordKind = RecordKind { number: NUMBER, version: LAYOUT_6 };
 
     /// The record type of this state's snapshot in a log.
     pub fn snapshot_kind(&self) -> RecordKind {
-        let version = match self.labels.is_empty() {
-            _ if self.trust.as_ref().is_some_and(|it| it.theft().is_some()) => LAYOUT_7,
-            _ if !self.locations.is_empty() => LAYOUT_6,
-            _ if self.holders != Holders::default() || self.recovery_key.is_some() => LAYOUT_5,
-            _ if self.needs_layout_4() => LAYOUT_4,
-            false => WITH_LABELS,
-            true => FORMAT,
-        };
-        RecordKind { number: NUMBER, version }
-    }
-
-    fn needs_layout_4(&self) -> bool {
-        let unreachable = self.unreachable().filter_map(|(agent, _)| self.activity(agent));
-        let admitted = self.admitted.values().map(|agent| agent.activity);
-        !self.priority_classes.is_empty() || admitted.chain(unreachable).any(Activity::has_deadline)
+        let has_theft = self.trust.as_ref().is_some_and(|it| it.theft().is_some());
+        RecordKind { number: NUMBER, version: if has_theft { LAYOUT_7 } else { LAYOUT_6 } }
     }
 
     /// Encodes the state. Equal states give equal bytes.
-    ///
-    /// Later additions are at the end, and only written if they are set: older masters can read the
-    /// snapshots until the cluster's version allows the addition.
     pub fn encode(&self) -> Vec<u8> {
-        let (mut bytes, version) = (Vec::new(), self.snapshot_kind().version);
-        if version >= WITH_LABELS {
-            self.labels.put(&mut bytes);
-        }
-        if version >= LAYOUT_4 {
-            self.priority_classes.put(&mut bytes);
-        }
-        if version >= LAYOUT_5 {
-            self.holders.put(&mut bytes);
-            self.recovery_key.put(&mut bytes);
-        }
-        if version >= LAYOUT_6 {
-            self.locations.put(&mut bytes);
-        }
+        let mut bytes = Vec::new();
+        self.labels.put(&mut bytes);
+        self.priority_classes.put(&mut bytes);
+        self.holders.put(&mut bytes);
+        self.recovery_key.put(&mut bytes);
+        self.locations.put(&mut bytes);
         self.put(&mut bytes);
         if let Some(former) = self.trust.as_ref().and_then(|trust| trust.former.as_ref()) {
             former.put(&mut bytes);

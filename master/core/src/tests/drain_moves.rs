@@ -176,7 +176,7 @@ fn a_repeated_order_keeps_the_deadline_unless_it_names_one() {
 }
 
 #[test]
-fn a_deadline_is_stored_as_in_0_3_0_and_needs_the_new_snapshot_layout_only_while_it_applies() {
+fn a_deadline_is_stored_as_in_0_3_0_and_survives_a_snapshot() {
     let mut cluster = Cluster::new();
     let (on, _) = cluster.agent(TOTAL);
     let (id, deadline) = (on.id.as_str(), Timestamp::from_millis(7));
@@ -186,8 +186,5 @@ fn a_deadline_is_stored_as_in_0_3_0_and_needs_the_new_snapshot_layout_only_while
     state.apply(&Op::decode(RecordKind { number: 30, version: 1 }, &body).unwrap()).unwrap();
     let config = DrainConfig { max_grace: None, mark_gone: true, deadline: Some(deadline) };
     assert_eq!(state.activity(&on.id), Some(Activity::Draining(config)));
-    assert_eq!(state.snapshot_kind().version, 4);
     assert_eq!(State::decode(state.snapshot_kind(), &state.encode()).unwrap(), state);
-    state.apply(&crate::registry::ops::DrainFinished { agent: on.id }.into()).unwrap();
-    assert_eq!(state.snapshot_kind(), State::SNAPSHOT);
 }

@@ -40,8 +40,6 @@ pub struct DrainStartedUntil {
 field_struct!(DrainStartedUntil { agent, config, deadline });
 
 impl Operation for DrainStartedUntil {
-    const SINCE: u32 = 5;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         expect(state, &self.agent, |_| true)
     }

@@ -19,8 +19,6 @@ pub struct AgentLabelled {
 field_struct!(AgentLabelled { agent, labels });
 
 impl Operation for AgentLabelled {
-    const SINCE: u32 = 4;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         expect(state, &self.agent, |_| true)
     }

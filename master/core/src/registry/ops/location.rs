@@ -27,8 +27,6 @@ field_struct!(Location { hostname, ip, boot });
 field_struct!(AgentLocated { agent, location });
 
 impl Operation for AgentLocated {
-    const SINCE: u32 = 6;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         expect(state, &self.agent, |_| true)
     }

@@ -15,8 +15,6 @@ pub struct PriorityClassSet {
 field_struct!(PriorityClassSet { name, class });
 
 impl Operation for PriorityClassSet {
-    const SINCE: u32 = 5;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         let exists = state.priority_classes.contains_key(&self.name);
         let why = match &self.class {

@@ -20,8 +20,6 @@ pub struct TrustEstablished {
 field_struct!(TrustEstablished { trust });
 
 impl Operation for TrustEstablished {
-    const SINCE: u32 = 2;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         match state.trust {
             Some(_) => Err(Rejected::TrustEstablished),
@@ -44,8 +42,6 @@ pub struct JoinSecretsChanged {
 field_struct!(JoinSecretsChanged { secrets });
 
 impl Operation for JoinSecretsChanged {
-    const SINCE: u32 = 2;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         match state.trust {
             Some(_) => Ok(()),
@@ -78,8 +74,6 @@ pub struct AuthorityRenewed {
 field_struct!(AuthorityRenewed { certificate, key, bridge, at, until });
 
 impl Operation for AuthorityRenewed {
-    const SINCE: u32 = 3;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         let trust = state.trust.as_ref().ok_or(Rejected::NoTrust)?;
         match &trust.former {
@@ -112,8 +106,6 @@ pub struct AuthorityStolen {
 field_struct!(AuthorityStolen { renewal, secrets });
 
 impl Operation for AuthorityStolen {
-    const SINCE: u32 = 6;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         match state.trust.as_ref().ok_or(Rejected::NoTrust)?.theft() {
             Some(Theft::Leaving) => Err(Rejected::LeavingAuthority),
@@ -141,8 +133,6 @@ pub struct StolenAuthorityLeft {
 field_struct!(StolenAuthorityLeft { certificate });
 
 impl Operation for StolenAuthorityLeft {
-    const SINCE: u32 = 6;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         let former = state.trust.as_ref().and_then(|trust| trust.former.as_ref());
         match former.is_some_and(|it| it.theft.is_some() && it.certificate == self.certificate) {
@@ -173,8 +163,6 @@ pub struct AgentBound {
 field_struct!(AgentBound { agent, holder });
 
 impl Operation for AgentBound {
-    const SINCE: u32 = 5;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         match state.holders.of(&self.agent) {
             Some(_) => Err(Rejected::AgentBound(self.agent.clone())),
@@ -198,8 +186,6 @@ pub struct RecoveryKeySet {
 field_struct!(RecoveryKeySet { key, replaces });
 
 impl Operation for RecoveryKeySet {
-    const SINCE: u32 = 5;
-
     fn check(&self, state: &State) -> Result<(), Rejected> {
         match &state.recovery_key {
             Some(key) if *key != self.key && !self.replaces => Err(Rejected::HasRecoveryKey),

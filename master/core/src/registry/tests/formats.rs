@@ -6,6 +6,7 @@ use meros_proto::record::{BadRecord, Record, RecordKind};
 use meros_proto::resources::Role;
 use meros_proto::time::Timestamp;
 
+use crate::registry::field::Field;
 use crate::registry::ops::{
     AgentAdmitted, AgentRemoved, AgentUnreachable, FrameworkRemoved, PriorityClassSet, WeightsSet,
 };
@@ -62,7 +63,7 @@ fn records_of_newer_releases_are_refused() {
         let unknown = RecordKind { number, version: 1 };
         assert!(matches!(Op::decode(unknown, &[]), Err(BadRecord::Unknown(_))), "{number}");
     }
-    let newer = RecordKind { version: State::SNAPSHOT.version + 6, ..State::SNAPSHOT };
+    let newer = RecordKind { version: State::SNAPSHOT.version + 2, ..State::SNAPSHOT };
     let bytes = State::default().encode();
     assert!(matches!(State::decode(newer, &bytes), Err(BadRecord::Unknown(_))));
 }
@@ -73,11 +74,14 @@ fn snapshots_without_certificates_can_be_read() {
     for (_, _, op) in first_release() {
         assert_eq!(state.apply(&op), Ok(()), "{op:?}");
     }
-    let bytes = state.encode();
+    let mut bytes = Vec::new();
+    Field::put(&state, &mut bytes);
     let (none, earlier) = bytes.split_last().expect("it isn't empty");
     assert_eq!(*none, 0);
     let kind = RecordKind { version: 1, ..State::SNAPSHOT };
     assert_eq!(State::decode(kind, earlier).expect("it is known"), state);
+    let kind = RecordKind { version: 2, ..State::SNAPSHOT };
+    assert_eq!(State::decode(kind, &bytes).expect("it is known"), state);
 }
 
 #[test]
@@ -100,7 +104,6 @@ fn a_snapshot_with_priority_classes_can_be_read() {
         assert_eq!(state.apply(&set.into()), Ok(()));
     }
     let kind = RecordKind { version: 4, ..State::SNAPSHOT };
-    assert_eq!(state.snapshot_kind(), kind);
     let sample = include_bytes!("../../../../../tests/formats/0.3.0/registry-snapshot");
     assert_eq!(State::decode(kind, sample).expect("it is known"), state);
 }
@@ -116,7 +119,7 @@ fn a_snapshot_with_holders_and_a_recovery_key_can_be_read() {
     );
     assert!(state.holders().revoked().contains_key("revoked"));
     assert_eq!(state.recovery_key().map(|it| &it[..]), Some(&[9; 32][..]));
-    assert_eq!((state.snapshot_kind(), &state.encode()[..]), (kind, &sample[..]));
+    assert_eq!(State::decode(State::SNAPSHOT, &state.encode()).expect("it is known"), state);
 }
 
 #[test]
