@@ -5,6 +5,7 @@ mod layouts;
 pub(super) mod location;
 pub(super) mod state;
 
+use meros_objects::kinds::volume::Home;
 use meros_proto::ids::AgentId;
 
 use super::Draft;
@@ -57,8 +58,7 @@ impl Marathon {
             new.named_volumes().map(move |volume| volume.name_for(instance.number()))
         });
         names.find_map(|name| {
-            let status = self.objects.table().volume(namespace, &name).filter(|it| !it.movable)?;
-            let home = status.moving.map(|moving| moving.to).or(status.agent)?;
+            let home = home_of_volume(self, namespace, &name)?;
             let agent = self.agents.get(&AgentId::parse(&home.id).ok()?)?.agent.as_ref()?;
             rules.broken(agent, &alone).map(|_| {
                 format!(
@@ -69,6 +69,12 @@ impl Marathon {
             })
         })
     }
+}
+
+/// The agent that has the data of a volume, or to which it is moving. `None`: its users can run on any agent.
+fn home_of_volume(marathon: &Marathon, namespace: &str, name: &str) -> Option<Home> {
+    let status = marathon.objects.table().volume(namespace, name).filter(|it| !it.movable)?;
+    status.moving.map(|moving| moving.to).or(status.agent)
 }
 
 /// Why a new app is refused whose data has a name with a number where it needs none, or the other way round.

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use meros_objects::kinds::volume::Volume;
 
+use super::home_of_volume;
 use crate::apps::RunSpec;
 use crate::changes::Draft;
 use crate::instances::Instance;
@@ -97,9 +98,7 @@ fn distant_volume(
     let (host, known) = (instance.state_host.as_ref()?, instance.volume_names());
     let names = new.named_volumes().map(|volume| volume.name_for(instance.number()));
     names.filter(|name| !known.contains(name)).find_map(|name| {
-        let status = marathon.objects.table().volume(marathon.namespace_of(new), &name)?;
-        let home =
-            status.moving.map(|moving| moving.to).or(status.agent).filter(|_| !status.movable)?;
+        let home = home_of_volume(marathon, marathon.namespace_of(new), &name)?;
         let is_distant = home.id != host.id.as_str() && home.hostname != host.hostname;
         is_distant.then_some((name, home.hostname))
     })
