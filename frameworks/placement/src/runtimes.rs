@@ -24,8 +24,6 @@ const ROOT: &str = "root";
 /// What an agent says of its runtimes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Runtimes {
-    /// It mounts the cluster's volumes.
-    has_volumes: bool,
     csi_nodes: Vec<csi::Node>,
     for_namespaces: Abilities,
     has_built_in: bool,
@@ -65,8 +63,6 @@ pub struct Runtimes {
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuntimeNeeds {
     is_docker: bool,
-    /// It names a volume of the cluster.
-    has_volumes: bool,
     /// Its namespace confines it, and lets it use these networks of hosts.
     confined_to: Option<BTreeSet<String>>,
     has_namespaces: bool,
@@ -95,7 +91,6 @@ impl Runtimes {
         let value = |it: Ability| it.text_in(entries).map(str::to_owned);
         let list = |it: Ability| it.list_in(entries).map(|all| all.map(str::to_owned).collect());
         (!entries.is_empty()).then(|| Self {
-            has_volumes: has(meros_volumes::AGENT_RUNTIME),
             csi_nodes: entries.iter().filter_map(|it| csi::Node::parse(it)).collect(),
             for_namespaces: Abilities::of(entries),
             has_built_in: has(Ability::Commands.name()),
@@ -208,7 +203,7 @@ impl RuntimeNeeds {
     #[must_use]
     pub fn with_volume(self, path: &str) -> Self {
         let has_namespaces = self.has_namespaces || path.starts_with('/');
-        Self { has_volumes: true, has_namespaces, ..self }
+        Self { has_namespaces, ..self }
     }
 
     /// The same for a task that its namespace confines, and lets use these networks of hosts. `None`: it doesn't.
@@ -221,7 +216,6 @@ impl RuntimeNeeds {
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
-            has_volumes: self.has_volumes || other.has_volumes,
             has_namespaces: self.has_namespaces || other.has_namespaces,
             has_gpus: self.has_gpus || other.has_gpus,
             architecture: self.architecture.or(other.architecture),
@@ -234,9 +228,6 @@ impl RuntimeNeeds {
 
     /// Why an agent with these runtimes can't run the task.
     pub fn refusal(&self, runtimes: &Runtimes) -> Option<String> {
-        if self.has_volumes && !runtimes.has_volumes {
-            return Some("it has named volumes, and the agent has none".to_owned());
-        }
         if let Some(why) =
             runtimes.for_namespaces.refusal(self.is_docker).filter(|_| self.confined_to.is_some())
         {
