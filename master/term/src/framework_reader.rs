@@ -32,8 +32,12 @@ impl FrameworkReader<'_> {
     /// Null if the path doesn't exist, or if the cluster has no such framework that masters may ask.
     pub async fn get(self, framework: &str, path: &str) -> Result<Value, Silent> {
         let directory = &self.term.directory;
-        if !directory.has(framework) && self.term.presence_of(framework).await == Presence::Away {
-            directory.expected_framework(framework).await;
+        if !directory.has(framework) {
+            if self.term.presence_of(framework).await == Presence::Away {
+                directory.expected_framework(framework).await;
+            } else if !directory.has(framework) {
+                return Ok(Value::Null);
+            }
         }
         let viewer = Subject { grants: vec!["cluster-viewer".to_owned()], ..Subject::key_holder() };
         let exchange = async {
