@@ -268,8 +268,7 @@ impl Sandbox {
         }
         let piece = self.get(&format!("{read}&offset={offset}&follow=true")).await?;
         let text = piece["data"].as_str().unwrap_or_default();
-        // Agents of the first release don't say where to continue.
-        let next = piece["next"].as_u64().unwrap_or(offset.saturating_add(text.len() as u64));
+        let next = piece["next"].as_u64().unwrap_or(offset);
         let gap = if offset > wanted {
             format!("\n[{} bytes left out]\n", offset - wanted)
         } else {
