@@ -204,7 +204,8 @@ class Writers(Hosts):
 
     def turn_the_log_of_redis_on_and_off(self) -> None:
         one, redis = self.one, f"{MEROS} exec named -- redis-cli"
-        on, off = f"app update named --stop-grace-period 0s --cmd '{REDIS_WITH_LOG}'", "app update named --cmd 'exec redis-server'"
+        on = f"app update named --cmd '{REDIS_WITH_LOG} --save \"\"'"
+        off = "app update named --cmd 'exec redis-server'"
 
         def turn_on_as_advised() -> None:
             eventually(one, f"{redis} config set appendonly yes | grep OK")
@@ -215,7 +216,7 @@ class Writers(Hosts):
         one.run(f"{redis} incr order")
         self.fails(off, "would start without the keys in its log")
         meros(one, "app rollback named")
-        eventually(one, f"{redis} get order | grep 43 && {redis} config set appendonly no && {redis} save")
+        eventually(one, f"{redis} get order | grep 43 && {redis} config set save '3600 1'")
         meros(one, off)
         one.run(f"{redis} incr order && {redis} save")
         self.fails(on, "would start without the keys in /data/dump.rdb")

@@ -39,7 +39,8 @@ impl Keys {
         let marked = modified(&directory.join(OUTDATED_LOG.name));
         if log.is_empty() || (marked.is_some() && marked >= rewritten) {
             Self::Snapshot
-        } else if log.iter().any(|file| modified(file) > Some(saved)) {
+        } else if log.iter().any(|file| modified(file) >= Some(saved)) {
+            // An export keeps only whole seconds, so equal times don't show that the snapshot has all keys.
             Self::Log
         } else {
             Self::Both
@@ -56,8 +57,8 @@ impl Keys {
             )),
             (Self::Log, false) => Some(format!(
                 "without `appendonly yes`, Redis would start without the keys in its log in {path}. Start it with \
-                 that setting. To do without the log, run `redis-cli config set appendonly no` and `redis-cli save` \
-                 in it, and then take the setting away"
+                 that setting. To do without the log, have it save when it stops, with `redis-cli config set save \
+                 '3600 1'`, and then take the setting away"
             )),
             _ => None,
         }

@@ -167,6 +167,7 @@ fn redis_must_load_the_file_that_has_its_latest_keys() {
         "rewrite log+save plain !log plain !log rewrite log",
         "rewrite log+write !plain !plain log log+save plain",
         "!log rewrite log+write !plain",
+        "rewrite log+export !plain log",
     ] {
         let layouts = [
             ("appendonlydir/appendonly.aof.1.base.rdb", "appendonlydir/appendonly.aof.1.incr.aof"),
@@ -180,8 +181,9 @@ fn redis_must_load_the_file_that_has_its_latest_keys() {
                     "plain" => String::new(),
                     "log" => open.clone(),
                     "log+write" => format!("{open}; echo key >&3"),
-                    "log+save" => format!("{open}; touch dump.rdb"),
-                    _ => format!("touch new; mv new {base}; {open}; touch dump.rdb"),
+                    "log+export" => format!("{open}; touch -r {tail} dump.rdb"),
+                    "log+save" => format!("{open}; sleep 0.02; touch dump.rdb"),
+                    _ => format!("touch new; mv new {base}; {open}; sleep 0.02; touch dump.rdb"),
                 };
                 let script = format!("cd data; {script}");
                 // A running server rewrites its log long after the watch.
