@@ -200,7 +200,9 @@ fn missed_by_image(marathon: &Marathon, old: &RunSpec, new: &RunSpec) -> Option<
             "If you move or upgrade the files yourself, do that and this change while the app is suspended",
         ),
     };
-    let is_missed = keeps_data_at(old, &directory) && !keeps_data_at(new, &next);
+    // A tag such as `latest` may have meant an earlier release. A `VOLUME` that its agent has named shows that.
+    let is_of_image = place(&before, &directory).0.is_none() && named_directory(old).is_none();
+    let is_missed = (is_of_image || keeps_data_at(old, &directory)) && !keeps_data_at(new, &next);
     (is_missed && has_files(marathon, old, new, &directory)).then(|| {
         format!(
             "the new image of {} keeps its database in another directory than {}, and would start empty. \

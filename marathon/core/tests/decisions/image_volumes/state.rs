@@ -418,6 +418,8 @@ fn a_database_is_neither_hidden_nor_sent_elsewhere_wherever_its_files_are() {
     case.refuse(with_image("/with-volume-postgres", "postgres:18-alpine", 1));
     case.refuse(with_image("/with-volume-postgres", "postgres", 1));
     case.apply(put(with_image("/with-volume-postgres", "postgres:17.6", 1)));
+    let mut pulled_long_ago = Case::new(with_image("/with-volume-postgres", "postgres", 1));
+    pulled_long_ago.refuse(with_image("/with-volume-postgres", "postgres:18", 1));
 }
 
 #[test]
