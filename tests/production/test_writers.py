@@ -71,6 +71,18 @@ class Writers(Hosts):
             self.one.run("mkdir -m 777 /var/lib/late")
             self.start_postgres_after_a_task_that_may_become_a_server()
             self.start_postgres_from_an_image_of_another_name()
+            self.start_two_servers_by_a_script_in_one_host_path()
+
+    def start_two_servers_by_a_script_in_one_host_path(self) -> None:
+        self.one.run("mkdir -m 777 /var/lib/odd")
+        script = "export PGDATA=/odd/pg; exec docker-entrypoint.sh postgres"
+        line = f"-v /var/lib/odd:/odd -e POSTGRES_PASSWORD=a --detach patroni sh -c '{script}'"
+        meros(self.one, f"app run --name odd {line}")
+        eventually(self.one, f"{MEROS} exec odd -- pg_isready --host 127.0.0.1")
+        lock_file = self.one.run("head -n 3 /var/lib/odd/pg/postmaster.pid")
+        meros(self.one, f"app run --name twin {line}")
+        self.shows("why twin", "second writer of the database in /odd/pg, where postgres (process")
+        self.assertEqual(self.one.run("head -n 3 /var/lib/odd/pg/postmaster.pid"), lock_file)
 
     def reach_a_servers_folder_by_other_names(self) -> None:
         self.one.run("mkdir -m 777 /var/lib/cache-data && ln -s cache-data /var/lib/cache-link")

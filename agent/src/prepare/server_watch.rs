@@ -2,7 +2,7 @@
 //!
 //! No event says that a process has opened a directory, so the watch looks regularly until a server has done so.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -11,13 +11,15 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use meros_agent_base::sandbox::look::aside;
 use meros_agent_containers::additions::Additions;
+use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_core::Input;
 use meros_agent_core::limits::{Eviction, Exhausted};
-use meros_agent_storage::volumes::{Finding, ServerWatch, Volumes};
+use meros_agent_storage::volumes::{Company, Finding, ServerWatch, Volumes, writer_of};
 use meros_launcher::tree;
 use meros_proto::ids::ContainerId;
 use meros_runtime::spawn::spawn;
 use meros_runtime::sync::lock;
+use meros_volumes::Writer;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -33,28 +35,45 @@ pub(crate) struct ServerWatches {
     volumes: Arc<Volumes>,
     core: mpsc::UnboundedSender<Input>,
     containers: Mutex<HashMap<ContainerId, Prepared>>,
+    /// The programs of the tasks that a watch has ended.
+    known_servers: Arc<Mutex<HashSet<String>>>,
 }
 
 struct Prepared {
+    writer: Writer,
+    /// Is the same for the next task of its app, unless a user changes what that runs.
+    program: String,
     /// The directories that it has writable.
     sources: Vec<PathBuf>,
     /// It waits here for the container's start.
     watch: Option<ServerWatch>,
+    pid: Option<i32>,
 }
 
 impl ServerWatches {
     pub(crate) fn new(volumes: Arc<Volumes>, core: mpsc::UnboundedSender<Input>) -> Self {
-        Self { volumes, core, containers: Mutex::default() }
+        Self { volumes, core, containers: Mutex::default(), known_servers: Arc::default() }
     }
 
-    /// Notes the `sources` of a container, and returns those that another task has too.
-    fn add(&self, container: &ContainerId, sources: Vec<PathBuf>) -> Vec<PathBuf> {
-        let mut all = lock(&self.containers);
-        let others = all.iter().filter(|(other, _)| other.root() != container.root());
-        let theirs = others.flat_map(|(_, prepared)| &prepared.sources);
-        let taken = theirs.filter(|source| sources.contains(source)).cloned().collect();
-        all.insert(container.clone(), Prepared { sources, watch: None });
-        taken
+    /// Notes a container that gets `sources` writable.
+    fn add(&self, spec: &LaunchSpec, sources: Vec<PathBuf>) -> Company {
+        let (writer, command) = (writer_of(spec, ""), &spec.command);
+        let program =
+            format!("{:?}", (&writer.app, &writer.image, &command.value, &command.arguments));
+        let is_known_server = lock(&self.known_servers).contains(&program);
+        let (mut company, mut all) =
+            (Company { is_known_server, ..Company::default() }, lock(&self.containers));
+        for other in all.values().filter(|other| other.writer.instance != writer.instance) {
+            for source in other.sources.iter().filter(|source| sources.contains(source)) {
+                company.taken.push(source.clone());
+                company.twins.extend(other.pid.filter(|_| other.writer.is_twin_of(&writer)));
+            }
+        }
+        all.insert(
+            spec.container.clone(),
+            Prepared { writer, program, sources, watch: None, pid: None },
+        );
+        company
     }
 }
 
@@ -72,9 +91,9 @@ impl Hook for ServerWatches {
                 return Ok(());
             };
             let (container, is_job) = (&job.spec.container, job.is_job);
-            let taken = self.add(container, plan.sources().map(Path::to_owned).collect());
+            let company = self.add(&job.spec, plan.sources().map(Path::to_owned).collect());
             // The server of a network file system may hang.
-            let searching = aside("databases", move || plan.begin(is_job, &taken));
+            let searching = aside("databases", move || plan.begin(is_job, &company));
             let searched = stop.run_until_cancelled(searching).await;
             let watch = searched.ok_or("it was killed")?.ok_or("no thread could be started")??;
             if let Some(prepared) = lock(&self.containers).get_mut(container) {
@@ -85,12 +104,16 @@ impl Hook for ServerWatches {
     }
 
     fn note_start(&self, container: &ContainerId, pid: i32) {
-        let watch = lock(&self.containers).get_mut(container).and_then(|it| it.watch.take());
-        let Some(watch) = watch else { return };
+        let mut all = lock(&self.containers);
+        let Some(prepared) = all.get_mut(container) else { return };
+        prepared.pid = Some(pid);
+        let Some(watch) = prepared.watch.take() else { return };
         let (core, container) = (self.core.clone(), container.root());
+        let (known_servers, program) = (Arc::clone(&self.known_servers), prepared.program.clone());
         spawn(async move {
             if let Some(detail) = aside("databases", move || find_fault(watch, pid)).await.flatten()
             {
+                lock(&known_servers).insert(program);
                 let eviction = Eviction { resource: Exhausted::Database, detail };
                 // It fails when the agent stops.
                 let _ = core.send(Input::OverLimit(container, eviction));

@@ -3,7 +3,6 @@
 //! A server is known by the name of its program, and its data directory by the device and inode. So it is found in any
 //! image, behind a link or a bind mount, and if Meros hasn't started it.
 
-use std::fmt;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -85,6 +84,17 @@ impl ServerProcess {
         sources.any(|source| source.contains(pod.as_str()))
     }
 
+    /// Tells a user why another task can't have this server's database, which is at `path`.
+    pub(super) fn refuse_second_writer(&self, path: &Path) -> String {
+        format!(
+            "it would be a second writer of the database in {}, where {} (process {}) runs already. Stop that \
+             server, give each its own folder, or mount it read-only (:ro)",
+            path.display(),
+            self.program,
+            self.pid
+        )
+    }
+
     /// The link to what it holds of its data directory: that directory, or a file in it.
     fn held(&self) -> Option<PathBuf> {
         let Some(file) = open_file_of(self.database) else { return Some(self.path("cwd")) };
@@ -93,12 +103,6 @@ impl ServerProcess {
 
     fn path(&self, name: &str) -> PathBuf {
         PathBuf::from(format!("/proc/{}/{name}", self.pid))
-    }
-}
-
-impl fmt::Display for ServerProcess {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (process {})", self.program, self.pid)
     }
 }
 

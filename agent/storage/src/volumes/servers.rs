@@ -112,13 +112,7 @@ impl Newcomer {
         let rival = others.find(|server| {
             found.iter().chain([&self.folder]).any(|directory| server.works_in(directory))
         });
-        rival.map_or(Ok(()), |server| {
-            Err(format!(
-                "it would be a second writer of the database in {}, where {server} runs already. Stop that \
-                 server, give each its own folder, or mount it read-only (:ro)",
-                self.folder.display()
-            ))
-        })
+        rival.map_or(Ok(()), |server| Err(server.refuse_second_writer(&self.folder)))
     }
 }
 

@@ -86,7 +86,7 @@ enum Admission {
 }
 
 /// Describes a container that has a volume writable at `path`.
-pub(super) fn writer_of(spec: &LaunchSpec, path: &str) -> Writer {
+pub fn writer_of(spec: &LaunchSpec, path: &str) -> Writer {
     let image = repository_of(spec);
     let app = spec.labels.iter().find(|label| label.key() == APP);
     Writer {

@@ -21,7 +21,7 @@ use meros_images::owner;
 use meros_launcher::tree;
 
 use self::marker::{MISSED, OUTDATED_LOG};
-pub use self::plan::Plan;
+pub use self::plan::{Company, Plan};
 use self::plan::{Folder, OtherServers};
 use super::databases::{Database, directories_of};
 use super::server_process::ServerProcess;
@@ -155,11 +155,7 @@ impl ServerWatch {
             let mut all = directories_of(&folder.source).filter_map(Database::in_directory);
             Some(folder.path_of(&all.find(|it| server.works_in(&it.directory))?.directory))
         })?;
-        Some(format!(
-            "it is a second writer of the database in {}, where {other} runs already. Stop that server, or \
-             give each its own folder",
-            path.display()
-        ))
+        Some(other.refuse_second_writer(&path))
     }
 
     /// Whether a server with a new database should have opened `existing`.

@@ -7,11 +7,13 @@ use meros_agent_containers::additions::Mount;
 use meros_agent_containers::containerizer::LaunchSpec;
 use meros_agent_core::messages::writable_host_path;
 use meros_images::{VolumeFolder, owner};
+use meros_launcher::tree;
 use meros_volumes::{REDIS, expected_database, turns_on_redis_log};
 
 use super::marker::MISSED;
 use super::{Existing, ServerWatch, modified, redis};
 use crate::volumes::databases::{Database, directories_of};
+use crate::volumes::server_process::ServerProcess;
 use crate::volumes::state::Volumes;
 use crate::volumes::writers::{command_of, is_stateless, repository_of};
 
@@ -34,13 +36,24 @@ pub(super) struct Folder {
     pub(super) is_of_image: bool,
 }
 
+/// What else runs on the agent when a container is prepared.
+#[derive(Debug, Default)]
+pub struct Company {
+    /// The directories of the container that other tasks have writable.
+    pub taken: Vec<PathBuf>,
+    /// The first processes of those that are of the same app or image.
+    pub twins: Vec<i32>,
+    /// A watch has seen an earlier task with the same program start a server.
+    pub is_known_server: bool,
+}
+
 /// What happens if the server of another container opens the same database in a folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum OtherServers {
     AreAllowed,
     /// The other container is watched too, and the later server has to end.
     StayIfEarlier,
-    /// The other container got the folder first and without a database, so nothing watches it.
+    /// Another container got the folder first. If that had no database then, nothing watches it.
     HavePrecedence,
 }
 
@@ -117,17 +130,20 @@ impl Plan {
         self.folders.iter().map(|folder| folder.source.as_path())
     }
 
-    /// `None` if there is nothing to watch. Other containers have the directories in `taken` writable. Blocks.
+    /// `None` if there is nothing to watch. Blocks.
     ///
     /// # Errors
-    /// The container would start without one of its databases.
-    pub fn begin(mut self, is_job: bool, taken: &[PathBuf]) -> Result<Option<ServerWatch>, String> {
+    /// The container would start without one of its databases, or beside its server.
+    pub fn begin(mut self, is_job: bool, company: &Company) -> Result<Option<ServerWatch>, String> {
         let (mut directories, mut databases) = (Vec::new(), Vec::new());
         let searched = owner::act(|| {
             for (index, folder) in self.folders.iter_mut().enumerate() {
                 let all = Vec::from_iter(directories_of(&folder.source));
                 let found = Vec::from_iter(all.iter().cloned().filter_map(Database::in_directory));
-                if found.is_empty() && !is_job && taken.contains(&folder.source) {
+                // The mode of a volume without a database says nothing yet.
+                let is_guarded =
+                    found.is_empty() || folder.other_servers != OtherServers::AreAllowed;
+                if is_guarded && !is_job && company.taken.contains(&folder.source) {
                     folder.other_servers = OtherServers::HavePrecedence;
                 }
                 let found = found.into_iter().map(|database| Existing {
@@ -144,12 +160,31 @@ impl Plan {
             }
             Ok(())
         });
-        if let Some(why) = databases.iter().find_map(|existing| self.ignored_snapshot(existing)) {
+        let refuse = |existing| {
+            self.ignored_snapshot(existing).or_else(|| self.running_rival(existing, company))
+        };
+        if let Some(why) = databases.iter().find_map(refuse) {
             return Err(why);
         }
         let (folders, began) = (self.folders, SystemTime::now());
         let watch = ServerWatch { folders, began, is_job, directories, databases };
         Ok((searched.is_ok() && !watch.is_over()).then_some(watch))
+    }
+
+    /// Even a moment of a second server can damage a database, so a container that is likely to have one doesn't start.
+    fn running_rival(&self, existing: &Existing, company: &Company) -> Option<String> {
+        let (folder, database) = (&self.folders[existing.folder], &existing.database);
+        if folder.other_servers == OtherServers::AreAllowed {
+            return None;
+        }
+        let suspects = match company.is_known_server {
+            true => tree::everyone(),
+            false => company.twins.iter().copied().flat_map(tree::descendants).collect(),
+        };
+        let mut servers = suspects.into_iter().filter_map(ServerProcess::of);
+        let rival =
+            servers.find(|it| it.database == database.name && it.works_in(&database.directory))?;
+        Some(rival.refuse_second_writer(&folder.path_of(&database.directory)))
     }
 
     /// If the command line shows that Redis will load the wrong file, it need not start at all.

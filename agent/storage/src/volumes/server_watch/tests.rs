@@ -33,7 +33,7 @@ impl Host {
     }
 
     fn watch(&self, other_servers: OtherServers, is_job: bool) -> ServerWatch {
-        let watch = self.plan(other_servers).begin(is_job, &[]).unwrap().unwrap();
+        let watch = self.plan(other_servers).begin(is_job, &Company::default()).unwrap().unwrap();
         let_the_clock_of_files_advance();
         watch
     }
@@ -146,7 +146,8 @@ fn of_two_servers_in_one_directory_the_later_one_ends() {
 fn a_task_that_joins_another_writer_ends_whenever_both_have_a_server_in_a_new_database() {
     let host = Host::with("");
     let begin = |is_job, taken: &str| {
-        host.plan(OtherServers::AreAllowed).begin(is_job, &[host.0.path().join(taken)]).unwrap()
+        let company = Company { taken: vec![host.0.path().join(taken)], ..Company::default() };
+        host.plan(OtherServers::AreAllowed).begin(is_job, &company).unwrap()
     };
     assert!(begin(false, "image").is_none() && begin(true, "data").is_none());
     let mut watch = begin(false, "data").unwrap();
@@ -156,6 +157,37 @@ fn a_task_that_joins_another_writer_ends_whenever_both_have_a_server_in_a_new_da
     let _other = start("data/a");
     let Finding::Fault(why) = watch.look(own.pid()) else { panic!() };
     assert!(why.contains("second writer of the database in /data/a"), "{why}");
+}
+
+#[test]
+fn a_task_that_restarts_beside_an_unwatched_one_ends_although_its_server_is_the_earlier() {
+    let host = Host::with(&postgres_in("data/a"));
+    let company = Company { taken: vec![host.0.path().join("data")], ..Company::default() };
+    let mut watch = host.plan(OtherServers::StayIfEarlier).begin(false, &company).unwrap().unwrap();
+    let own = StandIn::start("postgres", host.0.path(), "cd data/a");
+    assert_eq!(watch.look(own.pid()), Finding::Undecided);
+    let _other = StandIn::start("postgres", host.0.path(), "cd data/a");
+    assert!(matches!(watch.look(own.pid()), Finding::Fault(_)));
+}
+
+#[test]
+fn a_twin_or_a_known_server_does_not_start_beside_a_running_server() {
+    let host = Host::with(&postgres_in("data/a"));
+    let [server, tool] =
+        ["postgres", "backup"].map(|name| StandIn::start(name, host.0.path(), "cd data/a"));
+    for (twin, is_known_server, other_servers, is_refused) in [
+        (&server, false, OtherServers::StayIfEarlier, true),
+        (&tool, false, OtherServers::StayIfEarlier, false),
+        (&tool, true, OtherServers::StayIfEarlier, true),
+        (&server, true, OtherServers::AreAllowed, false),
+    ] {
+        let company = Company { twins: vec![twin.pid()], is_known_server, ..Company::default() };
+        assert_eq!(
+            host.plan(other_servers).begin(false, &company).is_err(),
+            is_refused,
+            "{company:?}"
+        );
+    }
 }
 
 #[test]
@@ -222,7 +254,7 @@ fn redis_does_not_begin_a_log_beside_its_only_snapshot() {
         let is_refused = |command| {
             let turns_on_redis_log = meros_volumes::turns_on_redis_log(command);
             Plan { turns_on_redis_log, ..host.plan(OtherServers::StayIfEarlier) }
-                .begin(false, &[])
+                .begin(false, &Company::default())
                 .is_err()
         };
         assert_eq!(commands.map(is_refused), expected, "{files}");
