@@ -16,9 +16,9 @@ test("a question finds its guide, though no section has all of its words", { ski
     ["run command every 15 minutes", "on a schedule"],
     ["autoscale instances when busy", "Scale an app"],
     ["reboot node move work away", "Drain a host"],
-    ["instances never on same host", "Spread replicas"],
+    ["instances never on same host", "Never run two instances"],
     ["what did a leaked token do", "Revoke a leaked token"],
-    ["maxBodyBytes", "Rules"],
+    ["maxBodyBytes", "Domains of an app"],
   ]) {
     await page.goto(`file://${cluster.folder}/book/index.html?search=${question}`);
     const results = page.locator("[id$=searchresults] li a");
