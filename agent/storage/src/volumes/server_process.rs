@@ -75,6 +75,14 @@ impl ServerProcess {
         })
     }
 
+    /// Whether it runs, and neither is `root` nor descends from it. A list of descendants would lack the process that
+    /// a server has forked for a client since.
+    pub(super) fn is_outside_of(&self, root: i32) -> bool {
+        let parent_of = |pid: &i32| tree::stat_fields(*pid)?.get(1)?.parse().ok();
+        let mut ancestors = std::iter::successors(Some(self.pid), parent_of);
+        ancestors.find(|pid| [root, 0].contains(pid)) == Some(0)
+    }
+
     /// Whether it runs in the same pod as `container`. Each container of a pod has its sandbox in that of the pod.
     pub(super) fn is_in_pod_of(&self, container: &ContainerId) -> bool {
         let Some(pod) = container.parent().map(|_| container.root()) else { return false };

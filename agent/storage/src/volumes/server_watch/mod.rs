@@ -64,11 +64,11 @@ impl ServerWatch {
     /// `root` is the container's first process.
     pub fn look(&mut self, root: i32) -> Finding {
         let look = || {
-            let (family, mut places) = (tree::descendants(root), HashSet::new());
-            for server in family.iter().copied().filter_map(ServerProcess::of) {
+            let mut places = HashSet::new();
+            for server in tree::descendants(root).into_iter().filter_map(ServerProcess::of) {
                 // PostgreSQL has a process for each client.
                 if places.insert(server.place())
-                    && let Some(why) = self.second_server(&server, &family)
+                    && let Some(why) = self.second_server(&server, root)
                 {
                     return Ok(Finding::Fault(why));
                 }
@@ -138,11 +138,11 @@ impl ServerWatch {
         keys.why_missed(uses_log, &folder.path_of(directory)).map_or(Finding::Fine, Finding::Fault)
     }
 
-    /// Why `server` has to leave its database to one outside of its container's `family`.
-    fn second_server(&self, server: &ServerProcess, family: &[i32]) -> Option<String> {
+    /// Why `server` has to leave its database to one that doesn't descend from `root`.
+    fn second_server(&self, server: &ServerProcess, root: i32) -> Option<String> {
         let (place, order) = (server.place()?, |pid| Some((tree::started_at(pid)?, pid)));
         let others = ServerProcess::all_of(server.database)
-            .filter(|other| !family.contains(&other.pid) && other.place() == Some(place));
+            .filter(|other| other.place() == Some(place) && other.is_outside_of(root));
         let (started, other) =
             others.filter_map(|other| Some((order(other.pid)?, other))).min_by_key(|it| it.0)?;
         let is_later = started < order(server.pid)?;

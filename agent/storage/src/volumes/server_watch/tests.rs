@@ -171,6 +171,20 @@ fn a_task_that_restarts_beside_an_unwatched_one_ends_although_its_server_is_the_
 }
 
 #[test]
+fn the_processes_that_a_server_forks_for_its_clients_are_no_other_servers() {
+    let host = Host::with(&postgres_in("data/a"));
+    let company = Company { taken: vec![host.0.path().join("data")], ..Company::default() };
+    let mut watch = host.plan(OtherServers::StayIfEarlier).begin(false, &company).unwrap().unwrap();
+    let clients = "cd data/a; while [ -e busy ]; do (sleep 0.01; :); done >/dev/null &";
+    let busy = host.0.path().join("data/a/busy");
+    fs::write(&busy, "").unwrap();
+    let server = StandIn::start("postgres", host.0.path(), clients);
+    let findings = Vec::from_iter((0..200).map(|_| watch.look(server.pid())));
+    fs::remove_file(busy).unwrap();
+    assert!(findings.iter().all(|finding| *finding == Finding::Undecided), "{findings:?}");
+}
+
+#[test]
 fn a_twin_or_a_known_server_does_not_start_beside_a_running_server() {
     let host = Host::with(&postgres_in("data/a"));
     let [server, tool] =
