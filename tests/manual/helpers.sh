@@ -64,7 +64,8 @@ stop() {
     done
 }
 
-has_ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
+# The first thread of a killed process can end before the others, which still hold its ports.
+has_ended() { ! grep -qs '^State:.[^Z]' "/proc/$1"/task/*/status; }
 
 # started ROLE OUTPUT: waits until the server that was just started in the background is ready.
 started() {
