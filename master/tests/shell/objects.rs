@@ -95,7 +95,12 @@ async fn all_rows_of_objects_count_and_stay_set_aside_above_a_lowered_limit() {
     };
     assert_eq!(put(&master, "a", limit(1_024)).await.status, 201);
     // The first value creates the keyring.
-    assert_eq!(config(&master, "PUT", "first", json!({"spec": {"text": "a"}})).await, 201);
+    let first = json!({"spec": {"text": "a".repeat(20_000)}});
+    assert_eq!(config(&master, "PUT", "first", first).await, 201);
+    meros_test_kit::until_true("the metric has that value", async || {
+        stored(&master).await > 20_000.0
+    })
+    .await;
     let (before, key) = (stored(&master).await, "c?namespace=a");
     let version = |nth: usize| {
         let labels = json!({"note": "\n".repeat(4_000)});
