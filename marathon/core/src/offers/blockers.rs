@@ -110,9 +110,11 @@ impl Marathon {
             let with_volumes = instance.agent().filter(|_| instance.has_data());
             let agent = with_volumes.or(instance.state_host.as_deref())?.clone();
             let state = self.agent_state(&agent.id);
-            let is_restarting = now.wall < instance.since + RESTART_TIME
-                || self.queue.delays().holds(now.mono, &instance.spec);
-            if is_restarting && state.is_none_or(|state| state == AgentState::Active) {
+            // The hint to wipe it would not help with any of these.
+            let has_other_cause = now.wall < instance.since + RESTART_TIME
+                || self.is_held_back(now, &instance.spec)
+                || self.other_writer(instance).is_some();
+            if has_other_cause && state.is_none_or(|state| state == AgentState::Active) {
                 return None;
             }
             let wipe_path = match spec.pod {

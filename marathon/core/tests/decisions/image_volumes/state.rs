@@ -656,6 +656,25 @@ fn a_newer_task_with_state_outlasts_a_restore_until_its_app_is_changed() {
 }
 
 #[test]
+fn an_instance_that_waits_for_another_writer_is_not_advised_to_give_its_state_up() {
+    let mut case =
+        Case::new(with_volume(with_image("/with-volume-notes", "notes", 1), "/other", Vec::new()));
+    let instance = case.world.only(&case.name);
+    assert!(instance.has_state());
+    let writers = serde_json::json!([{"instance": "c", "app": "repair", "disk": "d"}]);
+    put_volume(
+        &mut case.world,
+        ("default", "db"),
+        serde_json::json!({"mode": "single-writer", "writers": writers}),
+    );
+    case.world.master.becomes(case.world.now, &task_of(&instance), TaskState::TaskFailed, None);
+    case.world.run_for(MINUTE);
+    let why =
+        Vec::from_iter(case.world.blockers(&case.name).iter().map(ToString::to_string)).concat();
+    assert!(why.contains("repair writes to it") && !why.contains("--wipe"), "{why}");
+}
+
+#[test]
 fn no_new_mount_hides_plain_files() {
     let spec = with_image("/with-volume-notes", "notes", 1);
     let mut case = Case::new(spec.clone());
