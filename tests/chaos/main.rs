@@ -85,7 +85,7 @@ async fn run_under_load(
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     println!("         all came to rest after {:.1?}", began.elapsed());
-    let (told, mut wrong) = tasks.compare_with_sandboxes(folder);
+    let (told, mut wrong) = tasks.compare_with_starts();
     println!("tasks ended so: {told:#?}");
     println!("{} changes of apps were accepted", apps.accepted());
     wrong.extend(apps.wrong());

@@ -1,7 +1,7 @@
 //! Load on the cluster: many short tasks a second, and a record of how each ended.
 //!
-//! Each task writes its name into its sandbox once and exits with a status that is known
-//! beforehand. The reported states and the content of the sandbox must agree.
+//! Each task adds its name to a file of starts and exits with a status that is known beforehand. The
+//! reported states and that file must agree. It is on no agent's disk: a full one loses its sandboxes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,14 +27,12 @@ const AT_ONCE: usize = 30;
 /// The number of tasks that are launched on one offer, if it is large enough.
 const TOGETHER: usize = 4;
 
-/// The exit status of a task that found no space for its output.
-const NO_ROOM: i32 = 99;
-
 /// The load, until it is told to stop.
 pub(crate) struct Tasks {
     book: Arc<Mutex<TaskRecords>>,
     enough: watch::Sender<bool>,
     running: JoinHandle<()>,
+    starts: PathBuf,
 }
 
 /// The launched tasks with their exit statuses and the terminal states that were reported.
@@ -52,13 +50,15 @@ struct Launched {
 
 impl Tasks {
     /// Starts to launch tasks whose names begin with `name`. `folder` holds the scheduler's own
-    /// state.
+    /// state, and the file of starts.
     pub(crate) fn begin(masters: &str, folder: &Path, name: &'static str, seed: u64) -> Self {
         let (enough, told) = watch::channel(false);
         let book = Arc::new(Mutex::new(TaskRecords::default()));
-        let short = ShortTasks { name, book: Arc::clone(&book), enough: told };
+        let starts = folder.join(format!("{name}.starts"));
+        let short =
+            ShortTasks { name, book: Arc::clone(&book), enough: told, starts: starts.clone() };
         let running = tokio::spawn(schedule(masters.to_owned(), folder.join(name), seed, short));
-        Self { book, enough, running }
+        Self { book, enough, running, starts }
     }
 
     /// Launches no more tasks.
@@ -77,33 +77,27 @@ impl Tasks {
         (!open.is_empty()).then(|| format!("{} tasks have no end: {open:?}", open.len()))
     }
 
-    /// Compares the reported states with the sandboxes below `folder`. Returns how often each state
-    /// was reported, and all contradictions.
-    pub(crate) fn compare_with_sandboxes(
-        &self,
-        folder: &Path,
-    ) -> (BTreeMap<String, u32>, Vec<String>) {
-        let mut outputs = BTreeMap::new();
-        collect(folder, &mut outputs);
+    /// Compares the reported states with the starts. Returns how often each state was reported, and
+    /// all contradictions.
+    pub(crate) fn compare_with_starts(&self) -> (BTreeMap<String, u32>, Vec<String>) {
+        let text = fs::read_to_string(&self.starts).expect("some task has started");
+        let mut starts = BTreeMap::<&str, u32>::new();
+        text.lines().for_each(|id| *starts.entry(id).or_default() += 1);
         let book = self.book.lock().expect("nobody panics with it");
         let (mut told, mut wrong) = (BTreeMap::new(), Vec::new());
         for (id, task) in &book.0 {
-            let lines = outputs.get(id).copied().unwrap_or_default();
-            let returned = |status| format!("Command exited with status {status}");
-            let all_say = |words: &str| task.ends.iter().all(|end| end.ends_with(words));
-            let good = match lines {
+            let count = starts.get(id.as_str()).copied().unwrap_or_default();
+            let returned = format!("Command exited with status {}", task.returns);
+            let good = match count {
                 _ if task.ends.is_empty() => false,
                 // A task that never ran may be reported in several ways.
-                0 => {
-                    !task.ends.iter().any(|end| end.contains("exited"))
-                        || all_say(&returned(NO_ROOM))
-                }
-                1 => all_say(&returned(task.returns)),
+                0 => !task.ends.iter().any(|end| end.contains("exited")),
+                1 => task.ends.iter().all(|end| end.ends_with(&returned)),
                 _ => false,
             };
             if !good {
                 wrong.push(format!(
-                    "{id}: returns {}, {lines} outputs, {:?}",
+                    "{id}: returns {}, {count} starts, {:?}",
                     task.returns, task.ends
                 ));
             }
@@ -158,25 +152,12 @@ async fn schedule(masters: String, store: PathBuf, seed: u64, mut short: ShortTa
     }
 }
 
-/// Counts the lines of all files named `output` by their content.
-fn collect(folder: &Path, outputs: &mut BTreeMap<String, u32>) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        if is_folder {
-            collect(&entry.path(), outputs);
-        } else if entry.file_name() == "output" {
-            for line in fs::read_to_string(entry.path()).unwrap_or_default().lines() {
-                *outputs.entry(line.to_owned()).or_default() += 1;
-            }
-        }
-    }
-}
-
 /// The scheduler.
 struct ShortTasks {
     name: &'static str,
     book: Arc<Mutex<TaskRecords>>,
     enough: watch::Receiver<bool>,
+    starts: PathBuf,
 }
 
 impl ShortTasks {
@@ -198,8 +179,8 @@ impl ShortTasks {
         // Most end at once, some outlast a fault.
         let takes = ["0", "0.1", "0", "0.5", "0", "3"][number % 6];
         book.0.insert(id.to_string(), Launched { returns, ends: BTreeSet::new(), over: false });
-        let command =
-            format!("echo {id} >> output || exit {NO_ROOM}; sleep {takes}; exit {returns}");
+        let starts = self.starts.display();
+        let command = format!("echo {id} >> '{starts}'; sleep {takes}; exit {returns}");
         command_task(&id, offer, resources, &command)
     }
 }
