@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use meros_agent_base::sandbox::removed_volumes::{self, RemovedVolume};
 use meros_runtime::whole_file::sync_folder;
-use meros_volumes::Volume;
+use meros_volumes::{History, Volume};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -72,6 +72,7 @@ fn retire(folder: &Folder, namespace: String, removed: RemovedVolume) -> io::Res
         mount_point: None,
         is_retired: false,
     };
+    folder.update(&record, |copy| copy.history = History::of_no_volume(&record.id))?;
     folder.write(&record)?;
     folder.retire(&record.id)?;
     let data = folder.data(&record.id);

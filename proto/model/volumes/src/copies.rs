@@ -86,6 +86,11 @@ impl DiskCopy {
         self.history.ancestors.iter().chain([&self.id])
     }
 
+    /// Whether the masters may have given its name to a later copy.
+    pub(crate) fn may_have_successor(&self) -> bool {
+        self.history != History::of_no_volume(&self.id)
+    }
+
     /// Whether it is unused, and comes from a move. A restore's copy has no history before its first claim.
     pub(crate) fn is_moved_copy(&self) -> bool {
         self.is_unused && !self.history.ancestors.is_empty()
@@ -184,6 +189,11 @@ impl Status {
 }
 
 impl History {
+    /// For data that goes into the trash under `id` without having been a named volume. Those begin with generation 1.
+    pub fn of_no_volume(id: &str) -> Self {
+        Self { lineage: id.to_owned(), ..Self::default() }
+    }
+
     pub(crate) fn add_ancestor(&mut self, id: &str) {
         self.ancestors.retain(|ancestor| ancestor != id);
         self.ancestors.push(id.to_owned());

@@ -62,7 +62,8 @@ impl Ledger {
         let Some(entry) = self.trash.get(&copy.id) else {
             // Its successor may be on an agent that the masters don't know, so the name must not look free.
             let has_data = self.volume.as_ref().is_some_and(|it| it.status.generation > 0);
-            if !copy.is_retired || is_after_loss && !has_data || self.is_in_question(&copy.id) {
+            let keeps_name = is_after_loss && !has_data && copy.may_have_successor();
+            if !copy.is_retired || keeps_name || self.is_in_question(&copy.id) {
                 return Some(found);
             }
             self.add(Discarded::of(found, Cause::Found, TRASH_SECONDS));

@@ -89,6 +89,17 @@ fn a_copy_wins_only_if_it_descends_from_the_other_and_that_is_unchanged() {
 }
 
 #[test]
+fn restored_masters_take_an_apps_own_files_into_the_trash_and_block_no_name() {
+    for (history, expected) in
+        [(History::of_no_volume("a"), "none [a]"), (History::default(), "blocked []")]
+    {
+        let mut ledger = Ledger::default();
+        send(&mut ledger, "1", &[DiskCopy { history, ..copy("a retired") }], true);
+        assert_eq!(outcome(&mut ledger, "", true), expected);
+    }
+}
+
+#[test]
 fn a_volume_that_the_masters_have_lost_returns_with_its_lineage_and_its_tasks() {
     assert_eq!(outcome(&mut Ledger::default(), "1:a retired", true), "blocked []");
     assert_eq!(outcome(&mut Ledger::default(), "1:a retired, 2:ab", true), "b@2 [a]");
