@@ -11,9 +11,22 @@ use crate::agent::{Agent, exit};
 use crate::own_daemon::OwnDaemon;
 use crate::real::{nothing_left, socket};
 
-/// Prints numbers until there is a file in its sandbox.
-const COUNT: &str = "echo started >> $MESOS_SANDBOX/starts; i=0; \
-    while [ ! -e $MESOS_SANDBOX/end ]; do i=$((i+1)); echo $i; sleep 0.02; done; exit 9";
+/// Prints numbers until its sandbox has the file `end`. While it has `pause`, the last number goes to `paused`.
+const COUNT: &str = "cd $MESOS_SANDBOX; echo started >> starts; i=0; while [ ! -e end ]; do \
+    if [ -e pause ]; then echo $i > paused; else i=$((i+1)); echo $i; fi; sleep 0.02; done; exit 9";
+
+/// Kills the daemon while these containers print nothing. It would take a line with it that it has only read.
+async fn kill_between_lines(daemon: &mut OwnDaemon, agent: &Agent, names: [&str; 2]) {
+    let pauses = names.map(|name| agent.sandbox(name).join("pause"));
+    pauses.iter().for_each(|file| std::fs::write(file, "").expect("a new file"));
+    let has_arrived = |name: &&str| {
+        let last = agent.read(name, "paused");
+        !last.is_empty() && agent.read(name, "stdout").ends_with(&last)
+    };
+    until_true("the last lines have arrived", async || names.iter().all(has_arrived)).await;
+    daemon.end(Signal::KILL).await;
+    pauses.iter().for_each(|file| std::fs::remove_file(file).expect("it exists"));
+}
 
 fn end(agent: &Agent, name: &str) {
     std::fs::write(agent.sandbox(name).join("end"), "").expect("a new file");
@@ -33,18 +46,17 @@ async fn containers_outlive_a_daemon_that_lets_them_live() {
     let (on, off) = (agent.run("on", COUNT), agent.run("off", COUNT));
     agent.started().await;
     agent.started().await;
-    for signal in [Signal::TERM, Signal::KILL] {
-        until_true("there is output", async || agent.read("on", "stdout").lines().count() > 10)
-            .await;
-        daemon.end(signal).await;
-        // Nothing reads its output now, and it must not be lost.
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        if signal == Signal::KILL {
-            end(&agent, "off");
-            tokio::time::sleep(Duration::from_millis(300)).await;
-        }
-        daemon.restart().await;
-    }
+    until_true("there is output", async || agent.read("on", "stdout").lines().count() > 10).await;
+    // Nothing reads their output during these waits, and it must not be lost.
+    let unread = || tokio::time::sleep(Duration::from_millis(300));
+    daemon.end(Signal::TERM).await;
+    unread().await;
+    daemon.restart().await;
+    kill_between_lines(&mut daemon, &agent, ["on", "off"]).await;
+    unread().await;
+    end(&agent, "off");
+    unread().await;
+    daemon.restart().await;
     assert_eq!(agent.exit().await, exit(ExitStatus::Code(9)));
     agent.runtime.forget(off);
     end(&agent, "on");
