@@ -151,7 +151,8 @@ fn short_jobs_fill_the_gaps_and_delay_no_gang() {
 
 #[test]
 fn what_a_gang_leaves_at_its_start_goes_to_the_next_one() {
-    for seed in seeds::chosen() {
+    // With 34, the first gang starts before the master has planned the second.
+    for seed in seeds::chosen().chain([34]) {
         let mut cluster = Cluster::idle(seed);
         let cpus = cluster.cpus;
         cluster.submit(gang("whole", cpus, 30, Some(60)));

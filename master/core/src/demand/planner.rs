@@ -313,6 +313,10 @@ impl Demands {
     ) -> Option<Plan> {
         let entry =
             self.queue.get(demand).filter(|_| self.may_use(cluster, demand, agent, None))?;
+        // An urgent demand would evict tasks elsewhere instead.
+        if self.gangs.is_unsettled(agent) && !entry.priority().is_urgent() {
+            return None;
+        }
         let mut space = self.space(cluster, &self.room(cluster, agent)?, entry, None);
         let coming = last_task.map(|last| self.overtakers(cluster, agent, last));
         let coming = coming.unwrap_or_default();

@@ -113,6 +113,11 @@ impl Gangs {
         !self.claims.is_empty()
     }
 
+    /// Whether the next plan decides who gets what is idle on an agent.
+    pub(super) fn is_unsettled(&self, agent: AgentIx) -> bool {
+        self.unsettled.contains(&agent)
+    }
+
     pub(super) fn is_starting(&self, id: DemandId) -> bool {
         self.claims.get(&id).is_some_and(|it| matches!(it.phase, Phase::Starting { .. }))
     }
